@@ -58,6 +58,18 @@ function hasContent({ mode, link }: Pick<FileStatus, "mode" | "link">): boolean 
   return (toLinuxMode(mode) & 0o170000) === 0o100000 && link === "";
 }
 
+/** Decoding replaces the bytes that are not UTF-8, which would give the file another name. */
+function requireUtf8(status: FileStatus, message: Uint8Array): FileStatus {
+  const isChanged = (text: string) =>
+    text.includes("\uFFFD") && !Buffer.from(message).includes(text);
+  if (!isChanged(status.path) && !isChanged(status.link)) return status;
+  const part = isChanged(status.path) ? "name" : "target";
+  throw failure(
+    "invalid",
+    `reading the build context: the ${part} of ${status.path} is not UTF-8; rename it, or add it to .dockerignore`,
+  );
+}
+
 class Receiver {
   readonly #call: OpenCall;
   readonly #files: FileStatus[] = [];
@@ -82,7 +94,7 @@ class Receiver {
         const { type, status, id, data } = decode("FilePacket", message);
         if (type === packetTypes.status) {
           if (status === null) this.#isListComplete = true;
-          else this.#files.push(status);
+          else this.#files.push(requireUtf8(status, message));
         } else if (type === packetTypes.data) {
           this.#bufferChunk(id, data);
         } else if (type === packetTypes.error) {

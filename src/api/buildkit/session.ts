@@ -71,10 +71,14 @@ export class ClientSession {
   /** Returns whether the client forwards the SSH agent `id`. */
   async hasAgent(id: string): Promise<boolean> {
     const path = "/moby.sshforward.v1.SSH/CheckAgent";
-    return (
-      (await nullIfMissing(this.#client.callUnary(path, ["AgentRequest", { id }], "Empty"))) !==
-      null
-    );
+    try {
+      await this.#client.callUnary(path, ["AgentRequest", { id }], "Empty");
+      return true;
+    } catch (error) {
+      // buildx reports an agent that it does not have with the status UNKNOWN.
+      if (error instanceof RpcError) return false;
+      throw error;
+    }
   }
 
   /** Opens a connection to the user's SSH agent. */

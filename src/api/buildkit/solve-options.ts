@@ -12,7 +12,7 @@ import type { HostCapabilities } from "../convert/host-resources.ts";
 
 /** Options that are purely informational or that are handled by the caller. */
 const informationalOptions =
-  /^(frontend\.caps|cmdline|vcs:.*|local-sessionid:.*|input-metadata:.*)$/;
+  /^(frontend\.caps|cmdline|vcs:.*|local-sessionid:.*|sharedkey:localdir:.*|input-metadata:.*)$/;
 /** Options that are supported only with values that have no effect. */
 const restrictedOptions: ReadonlyMap<string, RegExp> = new Map([
   ["attest:provenance", /^disabled=(1|t|true)$/i],

@@ -1,4 +1,5 @@
 /** Builds the OCI configuration from an image and a container spec, the way Docker does. */
+import { posix } from "node:path";
 import { failure } from "../../lib/errors.ts";
 import { resolveHiddenPaths } from "../../model/hidden-paths.ts";
 import type { ImageConfig } from "../../model/image.ts";
@@ -76,7 +77,8 @@ export function ociSpec(input: OciInput): OciSpec {
           : { ...user, additionalGids: [...user.additionalGids, ...cdiEdits.groups] },
       args: [...(hasInit ? initCommand : []), ...entrypoint, ...args],
       env: [...buildEnvironment(image, spec, input.hostname, user.home), ...(cdiEdits?.env ?? [])],
-      cwd: spec.dir || image.workingDir,
+      // BuildKit stores a WORKDIR such as `/a/../b` as it is written.
+      cwd: spec.dir || (image.workingDir && posix.resolve("/", image.workingDir)),
       terminal: spec.tty,
       capabilities: containerCapabilities(spec, hostConfig),
       openFilesMax: input.openFilesMax,

@@ -1,5 +1,6 @@
 /** The digests that identify a source. The client and the swarm compute them in the same way. */
 import { createHash } from "node:crypto";
+import { rulesVersion } from "../../specs/dockerfile/rules.ts";
 import type { FileEntry, ImageDefinition } from "./model/messages.ts";
 
 /** Computes the digest of a list of files from its batches. */
@@ -20,14 +21,19 @@ export function digestDefinition(definition: ImageDefinition): string {
   return digestText(JSON.stringify(definition, sortKeys));
 }
 
-/** Returns the key under which the managers keep an image. No two stacks share one. */
+/**
+ * Returns the key under which the managers keep an image. No two stacks share one, nor do two
+ * versions of the rules that give a Dockerfile its meaning.
+ */
 export function computeImageKey(
   stack: string,
   kind: ImageDefinition["kind"] | `${ImageDefinition["kind"]} result`,
   platform: string | null,
   digest: string,
+  version: number = rulesVersion,
 ): string {
-  return digestText(JSON.stringify([stack, kind, platform, digest]));
+  const rules = kind === "build" && version > 1 ? [version] : [];
+  return digestText(JSON.stringify([stack, kind, platform, digest, ...rules]));
 }
 
 function digestText(text: string): string {

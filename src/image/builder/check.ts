@@ -37,11 +37,7 @@ export async function describeDockerfile(
 ): Promise<DescribedDockerfile> {
   const { dockerfile: text } = await openSource(request, dependencies);
   const { args, target } = request;
-  const platformArgs = platformArguments(
-    platform,
-    target,
-    parsePlatform(request.platform ?? "", platform),
-  );
+  const platformArgs = platformArguments(platform, parsePlatform(request.platform ?? "", platform));
   return {
     text,
     targets: listTargets(text),

@@ -4,7 +4,7 @@
  */
 
 import { lstat, mkdir, opendir, readFile, unlink } from "node:fs/promises";
-import { join, posix } from "node:path";
+import { posix } from "node:path";
 import { resolveWithin } from "../../io/files/link-free-path.ts";
 import { removeIfEmpty } from "../../io/files/remove-tree.ts";
 import { unpackStream } from "../../io/native/archives.ts";
@@ -47,6 +47,8 @@ export async function unpackFiles(
   const digests = detectCompression(head) === "none" ? new Map<string, string>() : null;
   let isComplete = digests !== null;
   const recordDigest = (path: string, digest: string | null) => {
+    // Two names that are not UTF-8 can be decoded to the same text.
+    isComplete &&= !path.includes("\uFFFD");
     isComplete &&= digest !== null && digests !== null && digests.size < digestsMax;
     if (isComplete && digest !== null) digests?.set(normalizePath(path), digest);
   };
@@ -85,7 +87,7 @@ export async function applyDockerignore(
   const isIgnored = parseIgnore(ignoreText);
   const slices = new TimeSlices(signal);
   const ignored = new Set<string>();
-  await removeIgnored({ root: directory, isIgnored, slices, ignored }, "");
+  await removeIgnored({ root: directory, isIgnored, slices, ignored }, Buffer.from(directory));
   if (digests === null || ignored.size === 0) return { directory, digests };
   const remaining = new Map<string, string>();
   for (const [path, digest] of digests) {
@@ -121,23 +123,25 @@ interface RemovalContext {
   readonly ignored: Set<string>;
 }
 
-async function removeIgnored(removal: RemovalContext, relativeDirectory: string): Promise<void> {
+/** The paths are bytes, because a name need not be UTF-8. */
+async function removeIgnored(removal: RemovalContext, directory: Buffer): Promise<void> {
   const { root, isIgnored, slices, ignored } = removal;
-  const directories: string[] = [];
-  for await (const entry of await opendir(join(root, relativeDirectory), { bufferSize: 256 })) {
+  const toRelative = (path: Buffer) => path.toString().slice(root.length + 1);
+  const directories: Buffer[] = [];
+  for await (const entry of await opendir(directory, { bufferSize: 256, encoding: "latin1" })) {
     if (slices.isExpired()) await slices.next();
-    const path = relativeDirectory === "" ? entry.name : `${relativeDirectory}/${entry.name}`;
+    const path = Buffer.concat([directory, Buffer.from(`/${entry.name}`, "latin1")]);
     if (entry.isDirectory()) directories.push(path);
-    else if (isIgnored(path)) {
-      ignored.add(path);
-      await unlink(join(root, path));
+    else if (isIgnored(toRelative(path))) {
+      ignored.add(toRelative(path));
+      await unlink(path);
     }
   }
   for (const path of directories) {
     // A later rule may re-include a file inside an ignored directory.
     await removeIgnored(removal, path);
-    if (!isIgnored(path)) continue;
-    ignored.add(path);
-    await removeIfEmpty(join(root, path));
+    if (!isIgnored(toRelative(path))) continue;
+    ignored.add(toRelative(path));
+    await removeIfEmpty(path);
   }
 }

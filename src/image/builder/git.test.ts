@@ -19,8 +19,15 @@ async function startServer(serve: (socket: Socket, root: string) => void) {
     rmSync(root, { recursive: true, force: true });
   });
   const url = `git://127.0.0.1:${(server.address() as AddressInfo).port}`;
-  const fetch = (name: string, signal = new AbortController().signal) =>
-    fetchRepository(downloader, `${url}/${name}`, join(root, `${name}-copy`), false, signal);
+  let count = 0;
+  const fetch = (
+    name: string,
+    signal = new AbortController().signal,
+    commit: string | null = null,
+  ) => {
+    const options = { keepsHistory: false, commit };
+    return fetchRepository(downloader, `${url}/${name}`, join(root, `${count++}`), options, signal);
+  };
   return { root, fetch };
 }
 
@@ -34,6 +41,8 @@ test("a repository is fetched, and a failure has git's reason", async () => {
   execFileSync("sh", ["-ec", script], { cwd: root, stdio: "ignore" });
   expect(readFileSync(join(await fetch("app"), "file"), "utf8")).toBe("hello\n");
   await expect(fetch("other")).rejects.toThrow(/^fetching git:.*not exported/s);
+  await expect(fetch("app", undefined, "0000000")).rejects.toThrow("expected checksum to match");
+  await expect(fetch("app?branch=main")).rejects.toThrow("write ADDRESS#REFERENCE:DIRECTORY");
 });
 
 test("canceling a build ends a fetch from a silent server", async () => {

@@ -30,6 +30,12 @@ function parseGitAddress(address: string): GitAddress {
   if (/^git@|^ssh:/i.test(url)) {
     throw failure("not-implemented", `${address}: git over SSH is not supported; use https`);
   }
+  if (url.includes("?")) {
+    throw failure(
+      "not-implemented",
+      `${maskCredentials(url.split("?")[0] ?? "")}: the query of a Git address is not supported; write ADDRESS#REFERENCE:DIRECTORY`,
+    );
+  }
   const repository = url.startsWith("github.com/") ? `https://${url}` : url;
   const [reference = "", directory = ""] = fragment.split(":", 2);
   if (reference.startsWith("-")) {
@@ -43,13 +49,13 @@ function parseGitAddress(address: string): GitAddress {
 
 /**
  * Fetches one commit and its submodules into the new directory `destination`. Returns the path of
- * the requested subdirectory.
+ * the requested subdirectory. The ID of the commit, or of its tag, must begin with `commit`.
  */
 export async function fetchRepository(
   downloader: Downloader,
   address: string,
   destination: string,
-  keepsHistory: boolean,
+  { keepsHistory, commit }: { readonly keepsHistory: boolean; readonly commit: string | null },
   signal: AbortSignal,
 ): Promise<string> {
   const { repository, reference, directory } = parseGitAddress(address);
@@ -66,8 +72,12 @@ export async function fetchRepository(
   };
   const git = async (...args: readonly string[]) => {
     const options = { env, signal, timeoutMs: gitTimeoutMs, outputBytesMax };
-    const { outcome, problem } = await execute("git", ["-C", destination, ...args], options);
-    if (problem === null) return;
+    const { outcome, problem, stdout } = await execute(
+      "git",
+      ["-C", destination, ...args],
+      options,
+    );
+    if (problem === null) return stdout;
     signal.throwIfAborted();
     const reason = outcome === "missing" ? "git is not installed on this node" : problem;
     throw failure("invalid", `fetching ${maskCredentials(address)}: ${reason}`);
@@ -75,6 +85,11 @@ export async function fetchRepository(
   await mkdir(destination, { mode: 0o755 });
   await git("init", "--quiet", "--template=");
   await git("fetch", "--quiet", "--depth", "1", "--", repository, reference);
+  if (commit !== null) {
+    const ids = (await git("rev-parse", "FETCH_HEAD^{commit}", "FETCH_HEAD")).split("\n");
+    if (!ids.some((id) => id.startsWith(commit)))
+      throw failure("invalid", `expected checksum to match ${commit}, got ${ids[0]}`);
+  }
   await git("checkout", "--quiet", "FETCH_HEAD");
   await git("submodule", "--quiet", "update", "--init", "--recursive", "--depth", "1");
   if (!keepsHistory) await removeRecursively(join(destination, ".git"));

@@ -15,7 +15,13 @@ export function isHttpUrl(text: string): boolean {
 
 /** Returns true if a URL refers to a Git repository (moby builder/remotecontext/urlutil). */
 export function isGitAddress(text: string): boolean {
-  return /^(git:\/\/|git@|github\.com\/)|\.git(?:#.*)?$/i.test(text);
+  return /^(git:\/\/|git@|github\.com\/)|^[^?#]*\.git([?#]|$)/i.test(text);
+}
+
+/** Like `isGitAddress` for a source of ADD, where a name without a protocol is a local path. */
+export function isGitSource(text: string): boolean {
+  if (/^(git|ssh):\/\/|^git@.*:/i.test(text)) return true;
+  return isHttpUrl(text) && /^[^?#]*\.git([?#]|$)/i.test(text);
 }
 
 /**

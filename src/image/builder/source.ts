@@ -9,6 +9,7 @@ import type { Downloader } from "../../io/http-client/download.ts";
 import { fileArchive } from "../../io/tar/tar-files.ts";
 import { failure } from "../../lib/errors.ts";
 import { maskCredentials } from "../../lib/url-credentials.ts";
+import { readIgnoreFile } from "../../specs/dockerfile/ignore.ts";
 import { decodeSourceText } from "../../specs/dockerfile/source-text.ts";
 import { detectCompression } from "../../specs/image/compression.ts";
 import type { NativeCore } from "../../wire/native-core.ts";
@@ -88,7 +89,13 @@ async function fetchContext(
     const maskedUrl = isHttpUrl(remote) ? maskCredentials(remote) : remote;
     return await report.step(`[internal] load git source ${maskedUrl}`, async () => {
       const keepsHistory = /^(1|t|true)$/i.test(args.get("BUILDKIT_CONTEXT_KEEP_GIT_DIR") ?? "");
-      const files = await fetchRepository(downloader, remote, directory, keepsHistory, signal);
+      const files = await fetchRepository(
+        downloader,
+        remote,
+        directory,
+        { keepsHistory, commit: null },
+        signal,
+      );
       return { text: null, context: { directory: files, digests: null } };
     });
   }
@@ -189,8 +196,7 @@ function clientSource(
         );
         return textFiles.get(name) ?? "";
       }));
-    const lines = text.split("\n").filter((line) => !line.startsWith("#"));
-    return lines.map((line) => line.trim()).filter((line) => line !== "");
+    return readIgnoreFile(text);
   };
   let loaded: { readonly paths: readonly string[] | null; readonly context: BuildContext } | null =
     null;
@@ -227,7 +233,16 @@ export async function loadNamedContext(
   }
   const directory = value.slice("local:".length);
   return await report.step(`[context ${name}] load from client`, async () => {
-    const archive = fileArchive(client.files(directory, { paths: [], ignored: [] }));
+    const paths = [".dockerignore"];
+    const texts = await loadClientTextFiles(
+      client,
+      directory,
+      paths,
+      report,
+      "transferring rules:",
+    );
+    const ignored = readIgnoreFile(texts.get(".dockerignore") ?? "");
+    const archive = fileArchive(client.files(directory, { paths: [], ignored }));
     return await unpackFiles(
       native,
       report.trackTransfer(`transferring ${name}:`, archive),

@@ -81,7 +81,7 @@ function ignoreIfMissing(error: NodeJS.ErrnoException): undefined {
 }
 
 /** Removes a directory unless it is not empty, is a mount point, or is a symlink. */
-export async function removeIfEmpty(directory: string): Promise<void> {
+export async function removeIfEmpty(directory: string | Buffer): Promise<void> {
   await rmdir(directory).catch((error: NodeJS.ErrnoException) => {
     if (!["ENOENT", "ENOTEMPTY", "EBUSY", "ENOTDIR"].includes(error.code ?? "")) throw error;
   });

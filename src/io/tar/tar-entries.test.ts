@@ -50,7 +50,7 @@ test.each([1, 100, 512, 70_000])(
 );
 
 test("a key changes with content and modes, but not with times", async () => {
-  const key = async () => await computeArchiveDigest(inPieces(packed(), 1_000), false, () => true);
+  const key = async () => await computeArchiveDigest(inPieces(packed(), 1_000), false);
   const first = await key();
   utimesSync(join(folder, "höhe"), 1, 1);
   expect(await key()).toBe(first);
@@ -63,7 +63,7 @@ test("an archive passes through unchanged, and each entry is reported", async ()
   const passed = digestEntries(inPieces(packed(), 999), (path, digest) => found.set(path, digest));
   expect(listed(await whole(passed))).toBe(listed(packed()));
   expect([...found.keys()]).toContain("./höhe");
-  expect([...found.values()].every((digest) => /^[0-9a-f]{128}$/.test(digest ?? ""))).toBe(true);
+  expect([...found.values()].every((digest) => /^[0-9a-f]{64}$/.test(digest ?? ""))).toBe(true);
 });
 
 test("the padding after the last entry and the end marker may be missing", async () => {

@@ -11,11 +11,8 @@ export interface TarChange {
   readonly gid: number;
   readonly mode: number;
 }
-/**
- * The hash for build cache keys, which are used only on this node. Without SHA CPU instructions, it
- * is twice as fast as SHA-256.
- */
-const cacheKeyHashAlgorithm = "blake2b512";
+/** The hash for build cache keys. With the SHA instructions of current CPUs, it is the fastest. */
+const cacheKeyHashAlgorithm = "sha256";
 
 /**
  * Rewrites the owners and modes of the entries. Entries for which `change` returns null are
@@ -32,6 +29,12 @@ export async function* rewriteArchive(
     yield* paddedBody(entry);
   }
   yield Buffer.alloc(2 * blockBytes);
+}
+
+/** Yields the blocks of an entry as they were read. */
+export async function* serializeEntry(entry: TarEntry): AsyncGenerator<Uint8Array> {
+  yield rewriteHeader(entry, entry);
+  yield* paddedBody(entry);
 }
 
 /**
@@ -55,18 +58,13 @@ export async function* digestEntries(
   yield Buffer.alloc(2 * blockBytes);
 }
 
-/**
- * Returns a digest of the entries that `shouldInclude` selects. The digest ignores times, and
- * ignores owners unless `includeOwners` is set.
- */
+/** Returns a digest of the entries. It ignores times, and owners unless `includeOwners` is set. */
 export async function computeArchiveDigest(
   archive: AsyncIterable<Uint8Array>,
   includeOwners: boolean,
-  shouldInclude: (path: string) => boolean,
 ): Promise<string> {
   const hash = createHash(cacheKeyHashAlgorithm);
   for await (const entry of readTar(archive)) {
-    if (!shouldInclude(entry.path)) continue;
     hash.update(`${entry.path} ${serializeMetadata(entry, includeOwners)}`);
     for await (const chunk of paddedBody(entry)) hash.update(chunk);
   }

@@ -21,25 +21,28 @@ const kinds: ReadonlyMap<number, string> = new Map([
 
 /** Yields an archive of the files in order. Sockets are skipped. */
 export async function* fileArchive(files: AsyncIterable<BuildFile>): AsyncGenerator<Uint8Array> {
-  for await (const file of files) {
-    const kind = kinds.get(file.mode & 0o170000);
-    if (kind === undefined) continue;
-    const isHardLink = kind === "0" && file.link !== "";
-    const size = kind === "0" && !isHardLink ? file.sizeBytes : 0;
-    yield buildHeader(file, isHardLink ? "1" : kind, size);
-    let remaining = size;
-    if (size > 0) {
-      for await (const chunk of file.content()) {
-        // If a file has grown, include only the size that it had when it was listed.
-        const part = chunk.subarray(0, remaining);
-        remaining -= part.byteLength;
-        if (part.byteLength > 0) yield part;
-      }
-    }
-    if (remaining > 0) throw failure("invalid", `${file.path} became shorter while it was read`);
-    yield Buffer.alloc(paddingBytes(size));
-  }
+  for await (const file of files) yield* fileEntry(file);
   yield tarEnd();
+}
+
+/** Yields the blocks of one file. */
+export async function* fileEntry(file: BuildFile): AsyncGenerator<Uint8Array> {
+  const kind = kinds.get(file.mode & 0o170000);
+  if (kind === undefined) return;
+  const isHardLink = kind === "0" && file.link !== "";
+  const size = kind === "0" && !isHardLink ? file.sizeBytes : 0;
+  yield buildHeader(file, isHardLink ? "1" : kind, size);
+  let remaining = size;
+  if (size > 0) {
+    for await (const chunk of file.content()) {
+      // If a file has grown, include only the size that it had when it was listed.
+      const part = chunk.subarray(0, remaining);
+      remaining -= part.byteLength;
+      if (part.byteLength > 0) yield part;
+    }
+  }
+  if (remaining > 0) throw failure("invalid", `${file.path} became shorter while it was read`);
+  yield Buffer.alloc(paddingBytes(size));
 }
 
 function buildHeader(file: BuildFile, kind: string, size: number): Uint8Array {

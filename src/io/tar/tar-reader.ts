@@ -54,7 +54,7 @@ export async function* readTar(
       if (slices.isExpired()) await slices.next();
       const header = await input.read(blockBytes);
       if (header === null || header.equals(zeroBlock)) break;
-      if (strict && readNumber(header, 148, 8) !== computeChecksum(header)) {
+      if (strict && !hasValidChecksum(header)) {
         throw corruptArchiveError("invalid tar header checksum");
       }
       const kind = header.toString("latin1", 156, 157);
@@ -98,6 +98,10 @@ export function isRegularFile({ kind, path }: TarEntry): boolean {
 /** Returns the number of zero bytes that fill the last block of `size` bytes of content. */
 export function paddingBytes(size: number): number {
   return (blockBytes - (size % blockBytes)) % blockBytes;
+}
+
+export function hasValidChecksum(header: Buffer): boolean {
+  return readNumber(header, 148, 8) === computeChecksum(header);
 }
 
 /** Returns the sum of the header's bytes, with the checksum field counted as spaces. */

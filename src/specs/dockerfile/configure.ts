@@ -5,6 +5,7 @@ import { type Escape, expandWord, expandWords, type Lookup } from "./expand.ts";
 import type { Command, Instruction } from "./instructions.ts";
 import { exposedPortsMax } from "./limits.ts";
 import { InstructionError, withLineNumber } from "./parse-error.ts";
+import type { BuildRules } from "./rules.ts";
 
 const defaultShell: readonly string[] = ["/bin/sh", "-c"];
 
@@ -38,9 +39,14 @@ export function applyConfigInstruction(
     readonly variables: Lookup;
     readonly escape: Escape;
     readonly hasCommand: boolean;
+    readonly rules: BuildRules;
   },
 ): ImageConfig {
-  const { variables, escape: escapeToken } = options;
+  const { variables, escape: escapeToken, rules } = options;
+  const toArguments = (command: Command | null) =>
+    command === null && rules.emptyCommand === "cleared"
+      ? []
+      : commandLine(command ?? { kind: "shell", text: "" }, config);
   return withLineNumber(instruction.line, () => {
     const expand = (word: string) => expandWord(word, variables, escapeToken);
     switch (instruction.kind) {
@@ -53,18 +59,14 @@ export function applyConfigInstruction(
         const labels = Object.fromEntries(expandPairs(instruction.pairs, expand));
         return { ...config, labels: { ...config.labels, ...labels } };
       }
-      case "cmd": {
-        const { command } = instruction;
-        return { ...config, command: command === null ? [] : commandLine(command, config) };
-      }
-      case "entrypoint": {
-        const { command } = instruction;
+      case "cmd":
+        return { ...config, command: toArguments(instruction.command) };
+      case "entrypoint":
         return {
           ...config,
-          entrypoint: command === null ? [] : commandLine(command, config),
+          entrypoint: toArguments(instruction.command),
           command: options.hasCommand ? config.command : [],
         };
-      }
       case "expose": {
         const ports = parseExposedPorts(expandWords(instruction.ports, variables, escapeToken));
         return { ...config, exposedPorts: union(config.exposedPorts, ports) };
@@ -82,8 +84,11 @@ export function applyConfigInstruction(
         }
         return { ...config, volumes: union(config.volumes, paths) };
       }
-      case "workdir":
-        return { ...config, workingDir: resolvePath(config.workingDir, expand(instruction.value)) };
+      case "workdir": {
+        const path = expand(instruction.value) || config.workingDir;
+        const isKept = path.startsWith("/") && rules.workingDirectory === "as written";
+        return { ...config, workingDir: isKept ? path : resolvePath(config.workingDir, path) };
+      }
       case "user":
         return { ...config, user: expand(instruction.value) };
       case "stopsignal":
@@ -131,9 +136,10 @@ function parseExposedPorts(words: readonly string[]): readonly string[] {
   });
 }
 
-/** Expands `80`, `53/udp` or `8000-8010` into individual ports. */
+/** Expands `80`, `53/udp` or `8000-8010` into individual ports. A host's part, as in `8080:80`, is dropped. */
 function parsePortRange(text: string): readonly string[] {
-  const match = /^(\d{1,5})(?:-(\d{1,5}))?(?:\/(tcp|udp|sctp))?$/i.exec(text);
+  const match =
+    /^(?:(?:[\da-f.:[\]]*:)?[\d-]*:)?(\d{1,5})(?:-(\d{1,5}))?(?:\/(tcp|udp|sctp)?)?$/i.exec(text);
   const first = Number(match?.[1] ?? 0);
   const last = Number(match?.[2] ?? first);
   if (match === null || first < 1 || last < first || last > 65_535) {

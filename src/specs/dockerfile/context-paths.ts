@@ -1,7 +1,8 @@
 /** Determines which context files a build reads, so that the client can skip the rest. */
 import type { Instruction } from "./instructions.ts";
 import { withLineNumber } from "./parse-error.ts";
-import { readRunMount } from "./run-mount.ts";
+import { isPathPattern } from "./path-match.ts";
+import { readMountSource } from "./run-mount.ts";
 
 /**
  * Returns the context paths and patterns that the instructions use, or null if the whole context is
@@ -15,8 +16,8 @@ export function contextPaths(instructions: readonly Instruction[]): readonly str
         .split("/")
         .filter((part) => part !== "" && part !== ".")
         .join("/");
-      // A variable can expand to any path.
-      if (path === "" || /[$\\]|(^|\/)\.\.(\/|$)/.test(path)) return null;
+      // The expansion of a word can give any path.
+      if (path === "" || /["'`$\\]|(^|\/)\.\.(\/|$)/.test(path)) return null;
       paths.add(path);
     }
   }
@@ -25,16 +26,24 @@ export function contextPaths(instructions: readonly Instruction[]): readonly str
 
 function contextSources(instruction: Instruction): readonly string[] {
   if (instruction.kind === "copy" || instruction.kind === "add") {
-    const { from, sources } = instruction;
-    return from === null
-      ? sources.filter((source) => !/^(https?|git):\/\/|^git@/i.test(source))
-      : [];
+    const { from, sources, keepsParents } = instruction;
+    if (from !== null) return [];
+    return sources
+      .filter((source) => !/^(https?|git):\/\/|^git@/i.test(source))
+      .map((source) => (keepsParents ? cutAtInnerDoubleStar(source) : source));
   }
   if (instruction.kind !== "run") return [];
   return instruction.mounts.flatMap((mount) => {
-    const { type, from, source } = withLineNumber(instruction.line, () =>
-      readRunMount(mount, (word) => word),
-    );
-    return type === "bind" && from === null ? [source] : [];
+    const { type, from, source } = withLineNumber(instruction.line, () => readMountSource(mount));
+    // The source of a mount is no pattern, and a variable may make any mount a bind mount.
+    const path = isPathPattern(source) ? "" : source;
+    return (type === "bind" || type.includes("$")) && from === null ? [path] : [];
   });
+}
+
+/** With `--parents`, a name such as `**.md` matches at any depth, which clients do not know. */
+function cutAtInnerDoubleStar(pattern: string): string {
+  const names = pattern.split("/");
+  const index = names.findIndex((name) => name !== "**" && name.includes("**"));
+  return index < 0 ? pattern : names.slice(0, index).join("/");
 }

@@ -45,6 +45,11 @@ export function expandWord(word: string, variables: Lookup, escapeToken: Escape)
   return new Expansion(word, variables, escapeToken).expand(null);
 }
 
+/** Expands the variables in the text of a heredoc, in which quotes are ordinary characters. */
+export function expandText(text: string, variables: Lookup): string {
+  return new Expansion(text, variables, "\\", true).expand(null);
+}
+
 /** Expands a line and splits it at whitespace, including the whitespace in its variables. */
 export function expandWords(
   line: string,
@@ -61,10 +66,12 @@ class Expansion {
   readonly #variables: Lookup;
   readonly #budget: WorkBudget;
   readonly #escape: Escape;
+  readonly #keepsQuotes: boolean;
   #position = 0;
   #depth = 0;
 
-  constructor(text: string, variables: Lookup, escapeToken: Escape) {
+  constructor(text: string, variables: Lookup, escapeToken: Escape, keepsQuotes = false) {
+    this.#keepsQuotes = keepsQuotes;
     this.#budget = getBudget(variables);
     this.#chars = this.#split(text);
     this.#variables = variables;
@@ -92,8 +99,8 @@ class Expansion {
         this.#position++;
         return text;
       }
-      if (char === "'") add(this.#readSingleQuoted(), false);
-      else if (char === '"') add(this.#readDoubleQuoted(isPattern), false);
+      if (char === "'" && !this.#keepsQuotes) add(this.#readSingleQuoted(), false);
+      else if (char === '"' && !this.#keepsQuotes) add(this.#readDoubleQuoted(isPattern), false);
       else if (char === "$") add(this.#readVariable(), true);
       else {
         this.#position++;
@@ -211,7 +218,7 @@ class Expansion {
     const replacesAll = this.#peek() === "/";
     if (replacesAll) this.#position++;
     const pattern = parsePattern(this.#readNested("/", true));
-    const replacement = this.#readNested("}");
+    const replacement = this.#readNested("}", true);
     const chars = this.#split(value);
     // Find the start positions of all matches by matching the reversed pattern against the reversed
     // text.
@@ -220,10 +227,13 @@ class Expansion {
       .reverse();
     let text = "";
     let consumed = 0;
+    let hasMatched = false;
     for (const start of starts) {
       if (start < consumed) continue;
       const end = matchEnds(pattern, chars, start, this.#budget).at(-1) ?? start;
-      if (end === start) continue;
+      // An empty match that follows another match does not count.
+      if (end === start && hasMatched && start === consumed) continue;
+      hasMatched = true;
       this.#budget.spend(replacement.length);
       text += chars.slice(consumed, start).join("") + replacement;
       consumed = end;

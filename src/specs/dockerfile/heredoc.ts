@@ -4,7 +4,7 @@ export interface Heredoc {
   readonly name: string;
   /** True for `<<-`, which strips leading tabs. */
   readonly stripsTabs: boolean;
-  /** True if variables are expanded, which is the case when no part of the delimiter is quoted. */
+  /** True if variables are expanded, which is the case when the delimiter has no quotes. */
   readonly expandsVariables: boolean;
 }
 /** A heredoc together with its body, which follows the instruction. */
@@ -27,19 +27,23 @@ export function findHeredocs(line: string, hasLine: (text: string) => boolean): 
 }
 
 /**
- * Parses a word such as `<<EOF`, `<<-"EOF"` or `3<<EOF`. Returns null if the word is not a heredoc.
+ * Parses `<<EOF`, `<<-"EOF"`, `3<<EOF` or `<< EOF`. Returns null for any other text, also if a word
+ * follows the delimiter.
  */
-export function parseHeredoc(word: string): Heredoc | null {
-  const match = /^\d*<<(-?)([^<\s][^<]*)$/.exec(word);
-  const [, dash = "", quoted = ""] = match ?? [];
-  const name = quoted.replaceAll(/\\(.)|["']/g, "$1");
-  if (match === null || name === "") return null;
-  return { name, stripsTabs: dash === "-", expandsVariables: name === quoted };
+export function parseHeredoc(text: string): Heredoc | null {
+  const [, dash = "", delimiter = ""] = /^\d*<<(-?)\s*([^<\s][^<]*)$/.exec(text) ?? [];
+  if (rawWords(delimiter).length !== 1) return null;
+  let isQuoted = false;
+  const name = delimiter.replaceAll(/\\(.)|"([^"]*)"|'([^']*)'/gs, (_, escaped, double, single) => {
+    isQuoted ||= escaped === undefined;
+    return escaped ?? double ?? single;
+  });
+  return name === "" ? null : { name, stripsTabs: dash === "-", expandsVariables: !isQuoted };
 }
 
 /** Returns the body, with leading tabs stripped for `<<-`. */
 export function heredocContent({ text, stripsTabs }: HeredocText): string {
-  return stripsTabs ? text.replaceAll(/^\t+/gm, "") : text;
+  return stripsTabs ? text.replaceAll(/(?<=^|\n)\t+/g, "") : text;
 }
 
 /** Splits a line at unquoted whitespace, keeping the quotes. */

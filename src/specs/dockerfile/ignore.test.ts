@@ -14,6 +14,11 @@ test.each([
   ["a/**/b", ["a/b", "a/x/b", "a/x/y/b/c"], ["a/x"]],
   ["# note\n  x  \n\n./y/../z", ["x", "z"], ["y", "# note"]],
   ["[a-c]?\n[^x]z", ["a1", "yz"], ["d1", "xz"]],
+  ["**.md", ["a.md", "x/y/a.md"], ["a.txt"]],
+  ["a**z", ["az", "ab/z", "a/b/z"], ["abz", "b/az"]],
+  ["log**", ["log", "logs/a"], ["x/log"]],
+  // The exception has not decided about the directory, so its files do not inherit it.
+  ["**/*.txt\n!dir", ["dir/a.txt"], ["dir", "dir/a.md"]],
   ["", [], ["a"]],
 ] as const)("%j", (text, ignored, kept) => {
   const isIgnored = parseIgnore(text);

@@ -7,9 +7,9 @@ import { goDurationNs } from "../../lib/go-duration.ts";
 import type { HealthConfig } from "../../model/task.ts";
 import { type HeredocText, heredocContent, parseHeredoc } from "./heredoc.ts";
 import { type Flags, readFlags } from "./instruction-flags.ts";
-import { namesMax } from "./limits.ts";
-import { InstructionError, withLineNumber } from "./parse-error.ts";
-import type { Node } from "./parser.ts";
+import { instructionCharactersMax, instructionsMax, namesMax } from "./limits.ts";
+import { InstructionError, parseError, withLineNumber } from "./parse-error.ts";
+import { type Node, parseFile } from "./parser.ts";
 
 /** A command in exec form (an argument list) or shell form (text for the image's shell). */
 export type Command =
@@ -27,6 +27,8 @@ export interface CopyInstruction {
   readonly chmod: string | null;
   readonly checksum: string | null;
   readonly keepsParents: boolean;
+  /** True for `--link`, which copies into an empty layer and follows no link of the stage. */
+  readonly isLinked: boolean;
   /** True for `ADD --keep-git-dir`, which keeps the `.git` directory of a repository. */
   readonly keepsGitDirectory: boolean;
   readonly exclude: readonly string[];
@@ -74,6 +76,20 @@ export function readInstruction(node: Node): Instruction {
   return withLineNumber(line, () => ({ ...parseInstructionBody(node), line, lastLine, text }));
 }
 
+/** Parses the ONBUILD triggers of a base image. The size limits of a Dockerfile apply. */
+export function readTriggers(texts: readonly string[], line: number): readonly Instruction[] {
+  const characters = texts.reduce((sum, { length }) => sum + length, 0);
+  if (texts.length > instructionsMax || characters > instructionCharactersMax) {
+    const limit = `${instructionsMax} instructions or ${instructionCharactersMax} characters`;
+    throw parseError(line, `the ONBUILD triggers of the base image exceed ${limit}`);
+  }
+  return texts.map((text) => {
+    const [node, another] = parseFile(text).nodes;
+    if (node !== undefined && another === undefined) return readInstruction({ ...node, line });
+    throw parseError(line, `the ONBUILD trigger ${text} is not one instruction`);
+  });
+}
+
 const copyFlags = {
   chown: "text",
   chmod: "text",
@@ -116,7 +132,7 @@ function parseInstructionBody(node: Node): InstructionBody {
       return { kind: name, args: args.map(parseArgDeclaration) };
     case "cmd":
     case "entrypoint":
-      return { kind: name, command: args.length === 0 ? null : parseCommand(node) };
+      return { kind: name, command: args.length === 0 && !node.isJson ? null : parseCommand(node) };
     case "expose":
       requireArguments(node);
       return { kind: name, ports: args.join(" ") };
@@ -185,15 +201,18 @@ function parseArgDeclaration(declaration: string) {
 }
 
 function parseRun(node: Node): RunInstruction {
-  const flags = readFlags(node.flags, { mount: "list", network: "text", security: "text" });
+  const kinds = { mount: "list", network: "text", security: "text", device: "list" } as const;
+  const flags = readFlags(node.flags, kinds);
+  const [device] = flags.list("device");
+  if (device !== undefined) throw refuseRunFlag(`--device=${device}`, "the device");
   if (!node.isJson) requireArguments(node);
   const network = flags.text("network") ?? "default";
   if (network !== "default" && network !== "none" && network !== "host") {
     throw new InstructionError(`unsupported network mode "${network}"`);
   }
   const security = flags.text("security") ?? "sandbox";
-  if (security !== "sandbox")
-    throw new InstructionError(`security "${security}" is not allowed here`);
+  if (security === "insecure") throw refuseRunFlag("--security=insecure", "privileges");
+  if (security !== "sandbox") throw new InstructionError(`security "${security}" is not valid`);
   const base = { kind: "run", mounts: flags.list("mount"), network } as const;
   const command = parseCommand(node);
   const [firstHeredoc] = node.heredocs;
@@ -208,6 +227,12 @@ function parseRun(node: Node): RunInstruction {
   const text = heredocContent(firstHeredoc);
   const script = text.startsWith("#!") ? { name: firstHeredoc.name, text } : null;
   return { ...base, command: { kind: "shell", text }, script };
+}
+
+function refuseRunFlag(flag: string, need: string): InstructionError {
+  return new InstructionError(
+    `RUN ${flag} is not supported; run what needs ${need} when the container starts, or build the image elsewhere and load it`,
+  );
 }
 
 function parseCopy({ name, args, heredocs }: Node, flags: Flags): CopyInstruction {
@@ -227,11 +252,12 @@ function parseCopy({ name, args, heredocs }: Node, flags: Flags): CopyInstructio
     sources: args.slice(0, -1).filter((name) => !isHeredoc(name)),
     heredocs,
     target,
-    from: flags.text("from"),
+    from: flags.text("from") || null,
     chown: flags.text("chown"),
     chmod: flags.text("chmod"),
     checksum: flags.text("checksum"),
     keepsParents: flags.flag("parents"),
+    isLinked: flags.flag("link"),
     keepsGitDirectory: flags.flag("keep-git-dir"),
     exclude: flags.list("exclude"),
     unpack: flags.text("unpack") === null ? null : flags.flag("unpack"),
@@ -252,8 +278,9 @@ function parseOnBuild({ trigger, text }: Node): string {
 }
 
 function parseHealthCheck(node: Node): HealthConfig {
+  const test = parseHealthTest(node);
   const durationFlags = ["interval", "timeout", "start-period", "start-interval"] as const;
-  const flags = readFlags(node.flags, {
+  const flags = readFlags(test[0] === "NONE" ? [] : node.flags, {
     retries: "text",
     ...Object.fromEntries(durationFlags.map((name) => [name, "text" as const])),
   });
@@ -271,7 +298,7 @@ function parseHealthCheck(node: Node): HealthConfig {
     throw new InstructionError(`--retries cannot be negative or non-numeric (${retries})`);
   }
   return {
-    test: parseHealthTest(node),
+    test,
     intervalNs: interval ?? 0,
     timeoutNs: timeout ?? 0,
     startPeriodNs: startPeriod ?? 0,

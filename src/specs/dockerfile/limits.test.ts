@@ -8,16 +8,22 @@ import { emptyImageConfig } from "../image/config.ts";
 import { evaluateGlobalArgs } from "./build-arguments.ts";
 import { applyConfigInstruction } from "./configure.ts";
 import { parseIgnore } from "./ignore.ts";
+import { buildKitRules as rules } from "./rules.ts";
 import { afterStep, scratchState, stageVariables } from "./stage-state.ts";
 import { readDockerfile } from "./stages.ts";
 
 /** Applies the instructions of the first stage to an empty image, and returns its configuration. */
 function build(text: string) {
   const file = readDockerfile(text);
-  evaluateGlobalArgs(file, new Map(), new Map());
+  evaluateGlobalArgs(file, "", new Map(), new Map());
   let state = scratchState(emptyImageConfig, { os: "linux", architecture: "amd64", variant: "" });
   for (const instruction of file.stages[0]?.instructions ?? []) {
-    const options = { variables: stageVariables(state), escape: file.escape, hasCommand: false };
+    const options = {
+      variables: stageVariables(state),
+      escape: file.escape,
+      hasCommand: false,
+      rules,
+    };
     const config = applyConfigInstruction(state.file.config, instruction, options);
     state = afterStep(state, instruction.text, config, {
       key: "",

@@ -54,3 +54,5 @@ export const ignoreCharactersMax = 250_000;
  * name.
  */
 export const pathStepsMax = 4_000_000;
+/** @limit Builds: Double stars inside of the names of one pattern. An example is `a**b`. */
+export const innerDoubleStarsMax = 4;

@@ -53,7 +53,7 @@ const platformNames = ["PLATFORM", "OS", "ARCH", "VARIANT"].flatMap((name) => [
  */
 export function lintDockerfile(text: string): readonly LintWarning[] {
   readDockerfile(text);
-  const { nodes, escape: escapeToken } = parseFile(text);
+  const { nodes, check, escape: escapeToken } = parseFile(text);
   const warnings: LintWarning[] = [];
   const warn = (rule: Rule, { line, lastLine }: Node, detail: string) =>
     warnings.push({ rule, description: descriptions[rule], detail, first: line, last: lastLine });
@@ -77,7 +77,7 @@ export function lintDockerfile(text: string): readonly LintWarning[] {
     } else if (stage !== null) stage.lint(node);
     else for (const arg of node.args) fromArgs.set(arg.split("=", 1)[0] ?? "", "");
   }
-  const skipped = skippedRules(text);
+  const skipped = skippedRules(check);
   return warnings
     .filter(({ rule }) => !skipped.has("all") && !skipped.has(rule.toLowerCase()))
     .sort((a, b) => a.first - b.first);
@@ -197,9 +197,7 @@ function getKeyword({ text }: Node): string {
  * Returns the lowercase names of the rules that a `check` directive skips, for example:
  * `# check=skip=JSONArgsRecommended,StageNameCasing;error=true`
  */
-function skippedRules(text: string): ReadonlySet<string> {
-  const head = /^(?:#.*\n)*/.exec(text)?.[0] ?? "";
-  const options = /^#\s*check\s*=(.*)$/im.exec(head)?.[1] ?? "";
-  const names = /(?:^|;)\s*skip=([^;]*)/i.exec(options)?.[1] ?? "";
+function skippedRules(options: string): ReadonlySet<string> {
+  const names = /(?:^|;)\s*skip\s*=([^;]*)/i.exec(options)?.[1] ?? "";
   return new Set(names.split(",").map((name) => name.trim().toLowerCase()));
 }

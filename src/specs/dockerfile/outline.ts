@@ -6,6 +6,7 @@ import { evaluateArg, evaluateGlobalArgs } from "./build-arguments.ts";
 import { expandWord, type Variables } from "./expand.ts";
 import type { Instruction } from "./instructions.ts";
 import { withLineNumber } from "./parse-error.ts";
+import { buildKitRules } from "./rules.ts";
 import { readRunMount } from "./run-mount.ts";
 import { type Dockerfile, readDockerfile, requiredStages, type Stage } from "./stages.ts";
 
@@ -64,7 +65,7 @@ export function buildOutline(
   predefined: Variables,
 ): Outline {
   const file = readDockerfile(text);
-  const globalArgs = evaluateGlobalArgs(file, buildArgs, predefined);
+  const globalArgs = evaluateGlobalArgs(file, target, buildArgs, predefined);
   const stages = requiredStages(file, target, globalArgs);
   const lines = text.split("\n");
   const noVariables: Variables = new Map();
@@ -77,13 +78,10 @@ export function buildOutline(
     if (instruction.kind !== "arg") return;
     const { line: first, lastLine: last } = instruction;
     const comments = commentsBefore(lines, first);
-    for (const [name, value] of evaluateArg(
-      instruction,
-      buildArgs,
-      inherited,
-      inScope,
-      file.escape,
-    )) {
+    const scope = { buildArgs, globalArgs: inherited, escape: file.escape, rules: buildKitRules };
+    const values = evaluateArg(instruction, inScope, scope);
+    for (const { name } of instruction.args) {
+      const value = values.get(name) ?? null;
       const description = comments.get(name) ?? "";
       args.set(name, args.get(name) ?? { name, value, description, first, last });
     }
@@ -154,7 +152,8 @@ function findSecretMounts(
   const { line: first, lastLine: last } = instruction;
   return instruction.mounts.flatMap((text) => {
     const { type, id, target, isRequired } = withLineNumber(first, () =>
-      readRunMount(text, (word) => word),
+      // The value of a variable is not known here, and none of these fields matters.
+      readRunMount(text.replaceAll(/,(uid|gid|mode|size|sharing)=[^,]*/gi, ""), (word) => word),
     );
     if (type !== "secret" && type !== "ssh") return [];
     const defaultId = type === "ssh" ? "default" : (target.split("/").at(-1) ?? "");

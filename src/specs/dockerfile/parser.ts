@@ -34,6 +34,8 @@ export interface ParsedFile {
   readonly escape: Escape;
   /** The frontend named by `# syntax=`, or empty if there is none. */
   readonly syntax: string;
+  /** The options of `# check=`, or empty if there are none. */
+  readonly check: string;
   readonly warnings: readonly string[];
 }
 
@@ -47,8 +49,10 @@ export function parseFile(text: string): ParsedFile {
     }
   }
   if (nodes.length === 0) throw failure("invalid", "file with no instructions");
-  const { syntax, warnings } = reader;
-  return { nodes, escape: reader.escape, syntax, warnings };
+  const { check, warnings } = reader;
+  // A Dockerfile that is a script names its frontend on the second line.
+  const syntax = reader.syntax || (/^#!.*\n#\s*syntax\s*=(.+)/i.exec(text)?.[1]?.trim() ?? "");
+  return { nodes, escape: reader.escape, syntax, check, warnings };
 }
 
 /** Parses a single instruction, such as an ONBUILD trigger stored in an image. */
@@ -59,6 +63,7 @@ export function parseLine(text: string, escapeToken: Escape, line: number): Node
 class Reader {
   escape: Escape = "\\";
   syntax = "";
+  check = "";
   readonly warnings: string[] = [];
   readonly #lines: readonly string[];
   #lineIndex = 0;
@@ -94,7 +99,8 @@ class Reader {
         lastLine,
       };
       const instructionNode = node.trigger ?? node;
-      const allowsHeredocs = ["add", "copy", "run"].includes(instructionNode.name);
+      const allowsHeredocs =
+        ["add", "copy", "run"].includes(instructionNode.name) && !instructionNode.isJson;
       return allowsHeredocs && line.includes("<<") ? this.#withHeredocs(node, start) : node;
     }
     return null;
@@ -139,15 +145,16 @@ class Reader {
   #readDirective(line: string): void {
     if (!this.#inDirectives) return;
     const match = /^#\s*([a-zA-Z][a-zA-Z0-9]*)\s*=(.+)$/s.exec(line);
-    this.#inDirectives = match !== null;
     const name = match?.[1]?.toLowerCase() ?? "";
-    if (!["check", "escape", "syntax"].includes(name)) return;
+    this.#inDirectives = ["check", "escape", "syntax"].includes(name);
+    if (!this.#inDirectives) return;
     if (this.#directives.has(name)) {
       throw parseError(this.#lineIndex, `only one ${name} parser directive can be used`);
     }
     this.#directives.add(name);
     const value = match?.[2]?.trim() ?? "";
     if (name === "syntax") this.syntax = value;
+    if (name === "check") this.check = value;
     if (name !== "escape") return;
     if (value !== "\\" && value !== "`") {
       // This is BuildKit's wording.
@@ -197,7 +204,7 @@ class Reader {
 function parseNode(text: string, escapeToken: Escape, line: number, isTrigger = false): Node {
   const [, word = "", rest = ""] = /^\s*(\S+)\s*([\s\S]*)$/.exec(text) ?? [];
   const name = word.toLowerCase();
-  const { flags, after: remainder } = splitFlags(rest);
+  const { flags, after: remainder } = splitFlags(rest, escapeToken);
   const args = remainder.trim();
   const lines = { line, lastLine: line };
   const base = {

@@ -9,19 +9,25 @@ import { InstructionError } from "./parse-error.ts";
  * Splits off the flags that precede an instruction's arguments, and returns them with the remaining
  * text.
  */
-export function splitFlags(line: string): {
-  readonly flags: readonly string[];
-  readonly after: string;
-} {
+export function splitFlags(
+  line: string,
+  escapeToken: Escape,
+): { readonly flags: readonly string[]; readonly after: string } {
   const flags: string[] = [];
   let rest = line.trimStart();
   while (rest.startsWith("--")) {
-    const word =
-      /^(?:\\[\s\S]|"(?:\\[\s\S]|[^"\\])*"?|'(?:\\[\s\S]|[^'\\])*'?|[^\s"'\\]|\\$)+/.exec(
-        rest,
-      )?.[0] ?? rest;
-    rest = rest.slice(word.length).trimStart();
-    const flag = word.replaceAll(/\\([\s\S])|["']|\\$/g, "$1");
+    let flag = "";
+    let quote = "";
+    let index = 0;
+    for (; index < rest.length; index++) {
+      const char = rest.charAt(index);
+      if (quote === "" && /\s/.test(char)) break;
+      if (char === escapeToken) flag += rest.charAt(++index);
+      else if (char === quote) quote = "";
+      else if (quote === "" && (char === '"' || char === "'")) quote = char;
+      else flag += char;
+    }
+    rest = rest.slice(index).trimStart();
     if (flag === "--") break;
     flags.push(flag);
   }

@@ -43,10 +43,61 @@ const keys = new Set(
 const booleanKeys = new Set(["readonly", "readwrite", "required"]);
 
 /**
+ * Returns the fields that say which files a mount reads. They are known before the build, so their
+ * variables are not expanded, and the other values are not checked.
+ */
+export function readMountSource(
+  text: string,
+): Pick<RunMount, "from" | "source"> & { readonly type: string } {
+  const fields = readFields(text, (word) => word);
+  const type = fields.get("type")?.toLowerCase() ?? "bind";
+  return { type, from: fields.get("from") || null, source: fields.get("source") ?? "" };
+}
+
+/**
  * Parses `type=cache,target=/x,…`, using `expand` to substitute variables. Throws an
  * InstructionError with BuildKit's wording.
  */
 export function readRunMount(text: string, expand: (word: string) => string): RunMount {
+  const fields = readFields(text, expand);
+  const type = types.find((one) => one === (fields.get("type")?.toLowerCase() ?? "bind"));
+  if (type === undefined)
+    throw new InstructionError(`unsupported mount type "${fields.get("type")}"`);
+  const target = fields.get("target") ?? "";
+  if (target === "" && (type === "bind" || type === "cache" || type === "tmpfs")) {
+    throw new InstructionError(`invalid mount target: ${type} mounts require a target`);
+  }
+  const sharing = fields.get("sharing")?.toLowerCase() ?? "shared";
+  if (sharing !== "shared" && sharing !== "private" && sharing !== "locked") {
+    throw new InstructionError(`unsupported sharing value "${sharing}"`);
+  }
+  // The builder ends the ID of a cache with this character, before what the cache starts with.
+  if ([...fields.values()].some((value) => value.includes("\0")))
+    throw new InstructionError("a mount cannot contain a NUL character");
+  const source = fields.get("source") ?? "";
+  const access = [...fields.keys()].findLast((name) => name === "readonly" || name === "readwrite");
+  return {
+    type,
+    from: fields.get("from") || null,
+    source,
+    target,
+    readOnly:
+      access === undefined
+        ? type === "bind"
+        : parseBoolean(access, fields.get(access)) === (access === "readonly"),
+    id: (type === "secret" && source) || (fields.get("id") ?? ""),
+    sharing,
+    isRequired: parseBoolean("required", fields.get("required")) ?? false,
+    sizeBytes: parseSize(fields.get("size")),
+    mode: parseNumber("mode", fields.get("mode"), 8),
+    uid: parseNumber("uid", fields.get("uid"), 10) ?? 0,
+    gid: parseNumber("gid", fields.get("gid"), 10) ?? 0,
+    env: fields.get("env") ?? null,
+  };
+}
+
+/** Returns the values by their full names, in the order in which they were last given. */
+function readFields(text: string, expand: (word: string) => string): ReadonlyMap<string, string> {
   const fields = new Map<string, string>();
   for (const field of splitFields(text)) {
     const equals = field.indexOf("=");
@@ -56,37 +107,10 @@ export function readRunMount(text: string, expand: (word: string) => string): Ru
     if (equals < 0 && !booleanKeys.has(name)) {
       throw new InstructionError(`invalid field '${field}' must be a key=value pair`);
     }
+    fields.delete(name);
     fields.set(name, equals < 0 ? "true" : expand(field.slice(equals + 1)));
   }
-  const type = types.find((candidate) => candidate === (fields.get("type") ?? "bind"));
-  if (type === undefined)
-    throw new InstructionError(`unsupported mount type "${fields.get("type")}"`);
-  const target = fields.get("target") ?? "";
-  if (target === "" && (type === "bind" || type === "cache" || type === "tmpfs")) {
-    throw new InstructionError(`invalid mount target: ${type} mounts require a target`);
-  }
-  const sharing = fields.get("sharing") ?? "shared";
-  if (sharing !== "shared" && sharing !== "private" && sharing !== "locked") {
-    throw new InstructionError(`unsupported sharing value "${sharing}"`);
-  }
-  const getBoolean = (name: string) => parseBoolean(name, fields.get(name));
-  const writable =
-    getBoolean("readwrite") ?? (getBoolean("readonly") === null ? null : !getBoolean("readonly"));
-  return {
-    type,
-    from: fields.get("from") ?? null,
-    source: fields.get("source") ?? "",
-    target,
-    readOnly: !(writable ?? type !== "bind"),
-    id: fields.get("id") ?? "",
-    sharing,
-    isRequired: getBoolean("required") ?? false,
-    sizeBytes: parseSize(fields.get("size")),
-    mode: parseNumber("mode", fields.get("mode"), 8),
-    uid: parseNumber("uid", fields.get("uid"), 10) ?? 0,
-    gid: parseNumber("gid", fields.get("gid"), 10) ?? 0,
-    env: fields.get("env") ?? null,
-  };
+  return fields;
 }
 
 /** Splits a CSV line into fields. A quoted field may contain commas. */
@@ -112,7 +136,7 @@ function parseNumber(name: string, value: string | undefined, base: 8 | 10): num
 
 function parseSize(value: string | undefined): number | null {
   if (value === undefined) return null;
-  const [, count, unit = ""] = /^(\d{1,15})\s*([kmgt]?)i?b?$/i.exec(value) ?? [];
+  const [, count, unit = ""] = /^(\d{1,15}(?:\.\d+)?)\s*([kmgt]?)i?b?$/i.exec(value) ?? [];
   if (count === undefined) throw new InstructionError(`invalid value for size: ${value}`);
-  return Number(count) * 1024 ** " kmgt".indexOf(unit.toLowerCase() || " ");
+  return Math.floor(Number(count) * 1024 ** " kmgt".indexOf(unit.toLowerCase() || " "));
 }

@@ -3,6 +3,7 @@ import type { InstantMs } from "../../lib/clock.ts";
 import type { Image, ImageConfig } from "../../model/image.ts";
 import type { Lookup } from "./expand.ts";
 import { checkConfigSize, imageSize } from "./image-size.ts";
+import type { BuildRules } from "./rules.ts";
 
 /** An image configuration in the form that the store writes. */
 export type ImageFile = Omit<Image, "id" | "tags" | "digests" | "sizeBytes">;
@@ -22,8 +23,8 @@ export interface StageState {
   readonly configKey?: string;
   /** True if this stage has its own CMD. */
   readonly hasCommand: boolean;
-  /** The ARGs declared so far. An argument without a value maps to null. */
-  readonly args: ReadonlyMap<string, string | null>;
+  /** The ARGs that have a value and are in effect. They hide the ENV of the same name. */
+  readonly args: ReadonlyMap<string, string>;
 }
 /**
  * The result of a step. A cached step keeps its timestamp, so that identical builds produce
@@ -41,9 +42,32 @@ export const buildComment = "buildkit.dockerfile.v0";
 const defaultPath = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /** Adds the default PATH to a configuration that has none. */
-export function withDefaultPath(config: ImageConfig): ImageConfig {
+function withDefaultPath(config: ImageConfig): ImageConfig {
   const hasPath = config.env.some((entry) => entry.startsWith("PATH="));
   return hasPath ? config : { ...config, env: [...config.env, defaultPath] };
+}
+
+/** Returns the state after a FROM that names an image. */
+export function imageState(image: Image): StageState {
+  const {
+    id,
+    tags: _tags,
+    digests: _digests,
+    sizeBytes: _size,
+    buildSteps: _steps,
+    parentId: _parent,
+    container: _container,
+    ...file
+  } = image;
+  const config = withDefaultPath(file.config);
+  return {
+    file: { ...file, config },
+    imageId: config === file.config ? id : null,
+    parentId: id,
+    key: image.diffIds.join(" "),
+    hasCommand: false,
+    args: new Map(),
+  };
 }
 
 /** Returns the state after `FROM scratch`. */
@@ -114,14 +138,37 @@ export function withoutTimestamps(file: ImageFile): ImageFile {
  */
 export function withArguments(
   args: StageState["args"],
-  added: StageState["args"],
+  added: ReadonlyMap<string, string | null>,
 ): StageState["args"] {
   const merged = new Map(args);
-  for (const [name, value] of added) merged.set(name, value);
+  for (const [name, value] of added) {
+    if (value === null) merged.delete(name);
+    else merged.set(name, value);
+  }
   let bytes = 0;
-  for (const value of merged.values()) bytes += value?.length ?? 0;
+  for (const value of merged.values()) bytes += value.length;
   checkConfigSize(bytes);
   return merged;
+}
+
+/** Returns the arguments that are left when ENV has set `names`. */
+export function withoutArguments(
+  args: StageState["args"],
+  names: readonly string[],
+): StageState["args"] {
+  if (!names.some((name) => args.has(name))) return args;
+  const remaining = new Map(args);
+  for (const name of names) remaining.delete(name);
+  return remaining;
+}
+
+/** Returns the state in which a stage begins whose FROM names the stage that ended with `parent`. */
+export function inheritState(parent: StageState, rules: BuildRules): StageState {
+  // Each stage sets the variables of its image anew.
+  const names = parent.file.config.env.map((entry) => entry.split("=", 1)[0] ?? "");
+  const args =
+    rules.parentArguments === "inherited" ? withoutArguments(parent.args, names) : new Map();
+  return { ...parent, args, hasCommand: false, parentId: parent.imageId };
 }
 
 /**
@@ -130,7 +177,7 @@ export function withArguments(
  */
 const scansMax = 8;
 
-/** Returns the variables that one instruction sees. ENV takes precedence over ARG. */
+/** Returns the variables that one instruction sees. */
 export function stageVariables({
   file,
   args,
@@ -147,19 +194,11 @@ export function stageVariables({
   };
   return {
     get: (name) =>
-      name === ""
-        ? undefined
-        : (findEntry(name)?.slice(name.length + 1) ?? args.get(name) ?? undefined),
+      name === "" ? undefined : (args.get(name) ?? findEntry(name)?.slice(name.length + 1)),
   };
 }
 
-/**
- * Returns the ARGs to add to a command's environment, as `NAME=value`. Those overridden by ENV are
- * omitted.
- */
-export function argEnvironment({ file, args }: StageState): readonly string[] {
-  const envNames = new Set(file.config.env.map((entry) => entry.split("=", 1)[0]));
-  return [...args].flatMap(([name, value]) =>
-    value === null || envNames.has(name) ? [] : [`${name}=${value}`],
-  );
+/** Returns the ARGs to add to a command's environment, as `NAME=value`. */
+export function argEnvironment({ args }: StageState): readonly string[] {
+  return [...args].map(([name, value]) => `${name}=${value}`);
 }

@@ -12,6 +12,8 @@ import {
   unusedArguments,
 } from "./build-arguments.ts";
 import { applyConfigInstruction } from "./configure.ts";
+import { classicRules, buildKitRules as rules } from "./rules.ts";
+import { readRunMount } from "./run-mount.ts";
 import { readDockerfile, requiredStages } from "./stages.ts";
 
 const none = new Map<string, string>();
@@ -71,7 +73,8 @@ test.each([
   ["FROM a\nCOPY --from=a --from=b x y", "line 2: duplicate flag specified: --from"],
   ["FROM a\nSHELL sh", "line 2: SHELL requires the arguments to be in JSON form"],
   ["FROM a\nRUN --network=some x", 'line 2: unsupported network mode "some"'],
-  ["FROM a\nRUN --mount=type=x,target=/y x", 'line 2: unsupported mount type "x"'],
+  ["FROM a\nRUN --device=gpu x", "line 2: RUN --device=gpu is not supported; run what needs"],
+  ["FROM a\nRUN --security=insecure x", "line 2: RUN --security=insecure is not supported; run"],
   ["FROM a\nRUN --mount=to=/y x", "line 2: unexpected key 'to' in 'to=/y'"],
   ["FROM a\nONBUILD ONBUILD RUN x", "line 2: Chaining ONBUILD"],
   ["FROM a\nVOLUME", "line 2: VOLUME requires at least one argument"],
@@ -80,14 +83,33 @@ test.each([
   expect(() => requiredStages(readDockerfile(text), "", none)).toThrow(message);
 });
 
+test("the values of a mount are checked when their variables have been expanded", () => {
+  const mount = "type=$TYPE,target=/c,uid=$UID";
+  expect(requiredStages(readDockerfile(`FROM a\nRUN --mount=${mount} x`), "", none)).toHaveLength(
+    1,
+  );
+  const values: Record<string, string> = { $TYPE: "cache", $UID: "7" };
+  expect(readRunMount(mount, (word) => values[word] ?? word)).toMatchObject({
+    type: "cache",
+    uid: 7,
+  });
+  expect(() => readRunMount(mount, (word) => word)).toThrow('unsupported mount type "$TYPE"');
+});
+
 test("ARG takes the build argument, then its default, then the global value, or stays unset", () => {
   const platform = { os: "linux", architecture: "amd64", variant: "" };
-  const global = new Map([...platformArguments(platform, ""), ["G", "global"]]);
+  const global = new Map([...platformArguments(platform), ["G", "global"]]);
   const [stage] = readDockerfile("FROM a\nARG A=1 B=$A-$E C G TARGETARCH D=x").stages;
   const arg = stage?.instructions[0];
   if (arg?.kind !== "arg") throw new Error("no ARG");
   const given = new Map([["D", "given"]]);
-  expect([...evaluateArg(arg, given, global, new Map([["E", "env"]]), "\\")]).toEqual([
+  const scope = {
+    buildArgs: given,
+    globalArgs: global,
+    escape: "\\",
+    rules: classicRules,
+  } as const;
+  expect([...evaluateArg(arg, new Map([["E", "env"]]), scope)]).toEqual([
     ["A", "1"],
     ["B", "1-env"],
     ["C", null],
@@ -97,17 +119,19 @@ test("ARG takes the build argument, then its default, then the global value, or 
   ]);
   const all = new Map([...given, ["NOPE", "1"], ["http_proxy", "p"]]);
   expect(unusedArguments(all, [arg])).toEqual(["NOPE"]);
-  expect([...proxyVariables(all)]).toEqual([["http_proxy", "p"]]);
+  expect([...proxyVariables(all, classicRules).keys()]).toEqual(["http_proxy"]);
+  expect([...proxyVariables(all, rules).keys()]).toEqual(["HTTP_PROXY", "http_proxy"]);
 });
 
 test("SOURCE_DATE_EPOCH is parsed as a time and needs no ARG", () => {
   const given = new Map([["SOURCE_DATE_EPOCH", "60"]]);
   expect([
-    parseSourceDateEpoch(given),
-    parseSourceDateEpoch(none),
+    parseSourceDateEpoch(given, none),
+    parseSourceDateEpoch(none, given),
+    parseSourceDateEpoch(none, none),
     unusedArguments(given, []),
-  ]).toEqual([60_000, null, []]);
-  expect(() => parseSourceDateEpoch(new Map([["SOURCE_DATE_EPOCH", "now"]]))).toThrow(
+  ]).toEqual([60_000, 60_000, null, []]);
+  expect(() => parseSourceDateEpoch(new Map([["SOURCE_DATE_EPOCH", "now"]]), none)).toThrow(
     "not a number of seconds",
   );
 });
@@ -128,7 +152,7 @@ test.each([
     ["A", "1"],
     ["P", "80"],
   ]);
-  const options = { variables, escape: "\\", hasCommand: false } as const;
+  const options = { variables, escape: "\\", hasCommand: false, rules } as const;
   expect(applyConfigInstruction(config, instruction, options)).toEqual({ ...config, ...change });
 });
 
@@ -141,6 +165,7 @@ test("ENTRYPOINT clears an inherited command, but not one set in the same stage"
       variables: none,
       escape: "\\",
       hasCommand,
+      rules,
     }).command;
   expect([commandAfter(false), commandAfter(true)]).toEqual([[], ["c"]]);
 });

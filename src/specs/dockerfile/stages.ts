@@ -7,7 +7,7 @@ import { type Instruction, readInstruction } from "./instructions.ts";
 import { stagesMax } from "./limits.ts";
 import { InstructionError, parseError, withLineNumber } from "./parse-error.ts";
 import { type ParsedFile, parseFile } from "./parser.ts";
-import { readRunMount } from "./run-mount.ts";
+import { readMountSource } from "./run-mount.ts";
 
 export interface Stage {
   readonly index: number;
@@ -29,6 +29,8 @@ export interface Dockerfile {
   readonly escape: Escape;
   /** The frontend named by `# syntax=`, or empty if there is none. */
   readonly syntax: string;
+  /** The options of `# check=`, or empty if there are none. */
+  readonly check: string;
   readonly warnings: readonly string[];
 }
 
@@ -59,8 +61,8 @@ export function readDockerfile(text: string): Dockerfile {
     }
   }
   if (stages.length === 0) throw failure("invalid", "file with no instructions");
-  const { syntax, warnings } = file;
-  return { args, stages, escape: file.escape, syntax, warnings };
+  const { syntax, check, warnings } = file;
+  return { args, stages, escape: file.escape, syntax, check, warnings };
 }
 
 function parseFrom(args: readonly string[], flags: readonly string[]) {
@@ -96,15 +98,23 @@ export function findStage(
   return isNumber ? (stages[Number(reference)] ?? null) : null;
 }
 
+/** Returns the earlier stage that a FROM names. There, a number is an image and not an index. */
+export function findBaseStage(file: Dockerfile, stage: Stage, variables: Variables): Stage | null {
+  const base = withLineNumber(stage.line, () => expandWord(stage.base, variables, file.escape));
+  const found = findStage(file.stages, base, stage.index);
+  return found?.name === base.toLowerCase() ? found : null;
+}
+
 /**
  * Returns the stages that `target` depends on, followed by the target. An empty `target` selects
  * the last stage. `variables` are those visible to FROM.
  */
 export function requiredStages(
-  { stages, escape: escapeToken }: Dockerfile,
+  file: Dockerfile,
   target: string,
   variables: Variables,
 ): readonly Stage[] {
+  const { stages } = file;
   const targetStage = target === "" ? stages.at(-1) : findStage(stages, target, stages.length);
   if (targetStage === undefined || targetStage === null) {
     throw failure("invalid", `target stage ${JSON.stringify(target)} could not be found`);
@@ -113,14 +123,10 @@ export function requiredStages(
   const addWithDependencies = (stage: Stage) => {
     if (needed.has(stage)) return;
     needed.add(stage);
-    const base = withLineNumber(stage.line, () => expandWord(stage.base, variables, escapeToken));
-    const references = new Set([base, ...stage.instructions.flatMap(referencedSources)]);
-    for (const reference of references) {
-      const dependency = findStage(stages, reference, stage.index);
-      // In FROM, a number is an image name and not a stage index.
-      if (dependency !== null && !(reference === base && dependency.name !== base.toLowerCase()))
-        addWithDependencies(dependency);
-    }
+    const sources = [...new Set(stage.instructions.flatMap(referencedSources))];
+    const dependencies = sources.map((source) => findStage(stages, source, stage.index));
+    for (const dependency of [findBaseStage(file, stage, variables), ...dependencies])
+      if (dependency !== null) addWithDependencies(dependency);
   };
   addWithDependencies(targetStage);
   return stages.filter((stage) => needed.has(stage));
@@ -133,7 +139,7 @@ export function referencedSources(instruction: Instruction): readonly string[] {
   }
   if (instruction.kind !== "run") return [];
   return instruction.mounts.flatMap((mount) => {
-    const { from } = withLineNumber(instruction.line, () => readRunMount(mount, (word) => word));
+    const { from } = withLineNumber(instruction.line, () => readMountSource(mount));
     return from === null ? [] : [from];
   });
 }

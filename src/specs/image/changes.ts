@@ -10,6 +10,7 @@ import { derivedLookup, type Lookup } from "../dockerfile/expand.ts";
 import { checkConfigSize, imageSize } from "../dockerfile/image-size.ts";
 import { readInstruction } from "../dockerfile/instructions.ts";
 import { type Node, type ParsedFile, parseFile } from "../dockerfile/parser.ts";
+import { classicRules } from "../dockerfile/rules.ts";
 import { stageVariables } from "../dockerfile/stage-state.ts";
 
 /**
@@ -75,5 +76,6 @@ function applyChange(
     variables,
     escape: escapeToken,
     hasCommand: true,
+    rules: classicRules,
   });
 }

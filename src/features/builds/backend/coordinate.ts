@@ -6,6 +6,7 @@ import { stackExpires } from "../../../manager/common/expiring-stacks.ts";
 import { listLogins } from "../../../manager/control/registry-logins.ts";
 import { NoRoom } from "../../../model/disk-reserve.ts";
 import type { RegistryLoginSpec } from "../../../model/registry-login.ts";
+import { rulesVersion } from "../../../specs/dockerfile/rules.ts";
 import { isDigest } from "../../../specs/image/content-store.ts";
 import { parseReference } from "../../../specs/image/reference.ts";
 import type { View } from "../../../store/types.ts";
@@ -94,9 +95,14 @@ export async function coordinateBuild(
     const resultKey = computeImageKey(stack, `${kind} result`, architecture, built.contentKey);
     const [earlier = null] = job.usesCache ? await findImages(nodes, [resultKey], signal) : [];
     const image = earlier ?? { imageId: built.imageId, holders: [node.id] };
+    const { rulesVersion: version = 1 } = built;
+    if (kind === "build" && version < rulesVersion) {
+      const text = `node ${nameNode(node)} runs an earlier release, whose images can differ from BuildKit's; upgrade it, and the next deployment builds ${name} again`;
+      await report(build, toWarning(text));
+    }
     // If the swarm loses its copy of a base image, the unchanged source still finds its latest image.
     const sourceKeys = [definition, withoutOwnBases(definition)].map((one) =>
-      computeImageKey(stack, kind, architecture, digestDefinition(one)),
+      computeImageKey(stack, kind, architecture, digestDefinition(one), version),
     );
     const keys = [...new Set(sourceKeys), resultKey];
     await holdImage(nodes, { ...image, name, keys }, [], signal);

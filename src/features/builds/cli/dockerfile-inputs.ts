@@ -5,6 +5,7 @@ import {
 } from "../../../specs/dockerfile/build-arguments.ts";
 import { contextPaths } from "../../../specs/dockerfile/context-paths.ts";
 import { expandWord } from "../../../specs/dockerfile/expand.ts";
+import { withReplacedStages } from "../../../specs/dockerfile/named-contexts.ts";
 import { withLineNumber } from "../../../specs/dockerfile/parse-error.ts";
 import {
   findStage,
@@ -27,20 +28,21 @@ export interface DockerfileInputs {
 
 export function findInputs(
   text: string,
-  { args, target }: Pick<BuildSource, "args" | "target">,
+  { args, target, contexts }: Pick<BuildSource, "args" | "target" | "contexts">,
 ): DockerfileInputs {
-  const file = readDockerfile(text);
+  const file = withReplacedStages(readDockerfile(text), new Set(Object.keys(contexts)), target);
   const stages = new Set<Stage>();
   const names = new Set<string>();
   for (const architecture of architectures) {
-    const predefined = platformArguments({ os: "linux", architecture, variant: "" }, target);
-    const variables = evaluateGlobalArgs(file, new Map(Object.entries(args)), predefined);
+    const predefined = platformArguments({ os: "linux", architecture, variant: "" });
+    const variables = evaluateGlobalArgs(file, target, new Map(Object.entries(args)), predefined);
     for (const stage of requiredStages(file, target, variables)) {
       stages.add(stage);
       for (const word of [stage.base, ...stage.instructions.flatMap(referencedSources)]) {
         const name = withLineNumber(stage.line, () => expandWord(word, variables, file.escape));
-        if (name !== "scratch" && findStage(file.stages, name, stage.index) === null)
-          names.add(name);
+        if (name === "scratch" || findStage(file.stages, name, stage.index) !== null) continue;
+        // A context with the bare name would replace the stage of `FROM base AS base`.
+        names.add(file.stages.some((other) => other.name === name) ? `${name}:latest` : name);
       }
     }
   }

@@ -2,13 +2,9 @@
 import { existsSync, readFileSync, realpathSync, statSync } from "node:fs";
 import { basename, dirname, join, posix, resolve } from "node:path";
 import { textBytesMax } from "../../../image/builder/context.ts";
-import { failure, ShoalError } from "../../../lib/errors.ts";
+import { failure } from "../../../lib/errors.ts";
+import { normalizeImageName } from "../../../specs/dockerfile/named-contexts.ts";
 import { decodeSourceText } from "../../../specs/dockerfile/source-text.ts";
-import {
-  familiarReference,
-  parseReference,
-  withDefaultTag,
-} from "../../../specs/image/reference.ts";
 import { requireRepositoryName } from "../control/rights.ts";
 import { type ContextDefinition, type ImageDefinition, mainContext } from "../model/messages.ts";
 import { defineFiles } from "../model/read-messages.ts";
@@ -99,12 +95,12 @@ async function prepareBuild(
     }
   }
   const localImages = new Map(
-    Object.entries(source.localImages).map(([image, name]) => [normalizeImage(image), name]),
+    Object.entries(source.localImages).map(([image, name]) => [normalizeImageName(image), name]),
   );
   const baseImages: string[] = [];
   for (const name of inputs?.names ?? []) {
     if (contexts.has(name) || dependencies.has(name)) continue;
-    const earlier = localImages.get(normalizeImage(name));
+    const earlier = localImages.get(normalizeImageName(name));
     if (earlier === undefined || earlier === source.name) baseImages.push(name);
     else dependencies.set(name, earlier);
   }
@@ -148,14 +144,4 @@ function requireDirectory(project: string, path: string, noun: string): string {
 
 function normalize(path: string): string {
   return posix.resolve("/", path).slice(1);
-}
-
-/** An invalid name is left to the builder, whose error has its line. */
-function normalizeImage(name: string): string {
-  try {
-    return familiarReference(withDefaultTag(parseReference(name)));
-  } catch (error) {
-    if (!(error instanceof ShoalError)) throw error;
-    return name;
-  }
 }

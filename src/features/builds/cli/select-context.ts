@@ -83,7 +83,7 @@ class Selection {
     return this.#exceptions.some((rule) => {
       for (const [index, name] of names.entries()) {
         const segment = rule[index];
-        if (segment === "**") return true;
+        if (segment?.includes("**")) return true;
         if (segment === undefined || !matchesName(segment, name)) return false;
       }
       return rule.length > names.length;

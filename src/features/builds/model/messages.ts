@@ -189,4 +189,10 @@ export type NodeReply =
   | { readonly type: "surveyed"; readonly images: readonly (SurveyedImage | null)[] }
   | { readonly type: "held" }
   | { readonly type: "builds"; readonly builds: readonly BuildJson[] }
-  | { readonly type: "built"; readonly imageId: string; readonly contentKey: string };
+  | {
+      readonly type: "built";
+      readonly imageId: string;
+      readonly contentKey: string;
+      /** The version of the rules that the node has built by. Earlier releases have 1, and omit it. */
+      readonly rulesVersion?: number;
+    };

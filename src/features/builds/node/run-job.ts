@@ -11,6 +11,7 @@ import type { Clock } from "../../../lib/clock.ts";
 import { failure, ShoalError } from "../../../lib/errors.ts";
 import { NoRoom, spaceAboveReserve } from "../../../model/disk-reserve.ts";
 import type { Garbage } from "../../../model/garbage.ts";
+import { rulesVersion } from "../../../specs/dockerfile/rules.ts";
 import { type Channel, RetryableFailure } from "../channel.ts";
 import { isForeignBase } from "../control/rights.ts";
 import type { BaseImageReply, FileEntry, NodeReply, NodeRequest } from "../model/messages.ts";
@@ -70,7 +71,7 @@ export async function runJob(
       const text = `the image ${job.name} contains ${path} from the project; ${advice}`;
       await channel.send(toWarning(text));
     }
-    result = { type: "built", imageId: image.id, contentKey: image.contentKey };
+    result = { type: "built", imageId: image.id, contentKey: image.contentKey, rulesVersion };
   };
   const onlyCopies = job.definition.kind === "files";
   let location = "";

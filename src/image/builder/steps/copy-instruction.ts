@@ -1,12 +1,9 @@
-/**
- * Instructions that add files to a stage: COPY and ADD, and the directories created by WORKDIR and
- * VOLUME.
- */
+/** Executes COPY and ADD. */
 
-import { findUser } from "../../../engine/oci/user.ts";
 import { failure, ShoalError } from "../../../lib/errors.ts";
-import { expandWord } from "../../../specs/dockerfile/expand.ts";
+import { expandText, expandWord } from "../../../specs/dockerfile/expand.ts";
 import { parseMode } from "../../../specs/dockerfile/file-mode.ts";
+import { createIgnoreMatcher } from "../../../specs/dockerfile/ignore.ts";
 import type { CopyInstruction, Instruction } from "../../../specs/dockerfile/instructions.ts";
 import { InstructionError } from "../../../specs/dockerfile/parse-error.ts";
 import {
@@ -14,28 +11,20 @@ import {
   type StageState,
   stageVariables,
 } from "../../../specs/dockerfile/stage-state.ts";
-import { readLayeredFile } from "../../store/layers/layered-files.ts";
-import { fetchRepository } from "../git.ts";
-import { isGitAddress, isHttpUrl } from "../remote.ts";
+import { isGitSource, isHttpUrl } from "../remote.ts";
+import { downloadSource, repositorySource, writeHeredocSources } from "./added-sources.ts";
+import { computeSourceKeys } from "./copy-selection.ts";
 import {
   type CopySource,
-  downloadSource,
-  extractIfArchive,
   findSources,
-  writeHeredocSources,
+  findSourcesWithParents,
+  type SourceTree,
 } from "./copy-sources.ts";
-import {
-  type CopyStep,
-  computeSourceKeys,
-  copyInto,
-  ensureDirectory,
-  type Owner,
-  resolveTarget,
-  tryCreateDirectory,
-} from "./copy-step.ts";
-import { computeStepKey, type LayerBuilder } from "./layer-builder.ts";
+import { type CopyStep, copyInto, resolveTarget } from "./copy-step.ts";
+import type { LayerBuilder, StepContext } from "./layer-builder.ts";
+import { resolveOwner } from "./owners.ts";
 
-/** Executes COPY or ADD. As in Docker, error messages start with the name of the instruction. */
+/** As in Docker, error messages start with the name of the instruction. */
 export async function copyFiles(
   layerBuilder: LayerBuilder,
   state: StageState,
@@ -58,44 +47,63 @@ async function executeCopy(
   state: StageState,
   copy: CopyInstruction & Instruction,
 ): Promise<StageState> {
-  const { native, work: workspace, run, escape: escapeToken } = layerBuilder.context;
+  const { context } = layerBuilder;
   const variables = stageVariables(state);
-  const expand = (word: string) => expandWord(word, variables, escapeToken);
-  const directories = workspace.layerDirectories(state.file.diffIds);
-  const mode = copy.chmod === null ? null : expand(copy.chmod);
+  const expand = (word: string | null) => expandWord(word ?? "", variables, context.escape);
+  const layers = context.work.layerDirectories(state.file.diffIds);
+  const mode = expand(copy.chmod);
+  if (mode !== "") parseMode(mode);
   const step: CopyStep = {
-    sources: await resolveSources(layerBuilder, copy, expand),
+    sources: [
+      ...(await resolveSources(layerBuilder, copy, expand)),
+      ...(await writeHeredocSources(layerBuilder, copy.heredocs, (text) =>
+        expandText(text, variables),
+      )),
+    ],
     target: resolveTarget(state.file.config.workingDir || "/", expand(copy.target)),
-    owner:
-      copy.chown === null
-        ? null
-        : await resolveOwner(expand(copy.chown), createFileReader(directories)),
-    mode: mode === null ? null : parseMode(mode),
-    keepsParents: copy.keepsParents,
-    exclude: copy.exclude.map(expand),
+    owner: await resolveOwner(context, expand(copy.chown), layers),
+    mode,
+    exclude: copy.exclude,
   };
-  if (layerBuilder.context.client === null) checkClassicCopy(step);
-  const { target, owner, keepsParents, exclude } = step;
-  const keys = await computeSourceKeys(native, step, run.signal);
-  const key = computeStepKey(state, ["copy", target, owner, mode, keepsParents, exclude, ...keys]);
+  await checkCopy(context, copy, step);
+  const { sources, target, owner, exclude } = step;
+  // BuildKit makes an ordinary copy if both flags are given.
+  const isLinked = copy.isLinked && mode === "";
+  const keys = await computeSourceKeys(context.native, sources, exclude, context.run.signal);
+  const inputs = ["copy", target, owner, mode, isLinked, exclude, ...keys];
+  const key = layerBuilder.computeKey(state, inputs);
   const layer = await layerBuilder.getOrBuild(key, copy.text, async () => {
-    // BuildKit allows a wildcard to match nothing, which makes the copy optional.
-    if (step.sources.length === 0) return null;
-    const root = await layerBuilder.mount(directories);
-    await copyInto(native, root.path, step, run.signal);
+    if (sources.length === 0) return null;
+    const root = await layerBuilder.mount(isLinked ? [] : layers);
+    await copyInto(layerBuilder, root.path, step);
     await layerBuilder.close(root);
     return root.upper;
   });
   return afterStep(state, `${copy.text} # buildkit`, state.file.config, layer);
 }
 
-/** Rejects copies that BuildKit allows but the classic builder does not. */
-function checkClassicCopy({ sources, target, keepsParents }: CopyStep): void {
-  if (sources.length === 0) throw failure("invalid", "no source files were specified");
-  if (sources.length > 1 && !target.endsWith("/") && !keepsParents) {
+async function checkCopy(
+  { rules, run }: StepContext,
+  { keepsParents }: CopyInstruction,
+  { sources, target, exclude }: CopyStep,
+): Promise<void> {
+  if (sources.length === 0 && rules.noSource === "refused")
+    throw failure("invalid", "no source files were specified");
+  const isToFile = sources.length > 1 && !target.endsWith("/") && !keepsParents;
+  if (isToFile && rules.severalSourcesToFile === "refused") {
     throw failure(
       "invalid",
       "When using COPY with more than one source file, the destination must be a directory and end with a /",
+    );
+  }
+  const variable = exclude.find((pattern) => /\$[\w{]/.test(pattern));
+  if (variable !== undefined)
+    await run.report.warn(`variables are not expanded in --exclude=${variable}`);
+  const isExcluded = createIgnoreMatcher(exclude);
+  const named = sources.find(({ name, pattern }) => pattern === undefined && isExcluded(name));
+  if (named !== undefined) {
+    await run.report.warn(
+      `${named.name} is copied, because --exclude applies only inside of a source; copy its directory instead`,
     );
   }
 }
@@ -103,106 +111,35 @@ function checkClassicCopy({ sources, target, keepsParents }: CopyStep): void {
 async function resolveSources(
   layerBuilder: LayerBuilder,
   copy: CopyInstruction,
-  expand: (word: string) => string,
+  expand: (word: string | null) => string,
 ): Promise<readonly CopySource[]> {
-  const { native, downloader, run } = layerBuilder.context;
-  const tree = await layerBuilder.sourceTree(copy.from);
-  const resolvedSources: CopySource[] = [];
+  const { rules, run } = layerBuilder.context;
+  const isAdd = copy.kind === "add";
+  const checksum = expand(copy.checksum) || null;
+  if (checksum !== null && copy.sources.length !== 1)
+    throw failure("invalid", "checksum can't be specified for multiple sources");
+  let tree: SourceTree | null = null;
+  const sources: CopySource[] = [];
   for (const source of copy.sources.map(expand)) {
     run.signal.throwIfAborted();
-    if (copy.kind === "add" && isGitAddress(source)) {
-      const directory = layerBuilder.newPath("repository");
-      const root = await fetchRepository(
-        downloader,
-        source,
-        directory,
-        copy.keepsGitDirectory,
-        run.signal,
-      );
-      const rootEntry = { path: "/", name: "", parent: "/", isDirectory: true, keepsOwner: false };
-      resolvedSources.push({ root, ...rootEntry, digests: null });
-      continue;
-    }
-    const isRemote = copy.kind === "add" && isHttpUrl(source);
-    const sources = isRemote
-      ? [
-          await downloadSource(
-            downloader,
-            source,
-            copy.checksum,
-            layerBuilder.newPath("fetched"),
-            run.signal,
-          ),
-        ]
-      : await findSources(tree, source);
-    const unpacks = copy.kind === "add" && (copy.unpack ?? !isRemote);
-    for (const match of sources) {
-      resolvedSources.push(
-        unpacks ? await extractIfArchive(native, match, layerBuilder.newPath("archive")) : match,
-      );
+    if (isAdd && isGitSource(source)) {
+      const options = { keepsHistory: copy.keepsGitDirectory, commit: checksum };
+      sources.push(await repositorySource(layerBuilder, source, options));
+    } else if (isAdd && isHttpUrl(source)) {
+      const file = await downloadSource(layerBuilder, source, checksum, expand(copy.target));
+      sources.push({ ...file, unpacks: copy.unpack ?? false });
+    } else if (checksum !== null) {
+      throw failure("invalid", "checksum requires HTTP(S) or Git sources");
+    } else if (/^(\.\/)*\.\.(\/|$)/.test(source) && rules.outsideSource === "refused") {
+      throw failure("invalid", `forbidden path outside the build context: ${source} ()`);
+    } else {
+      tree ??= await layerBuilder.sourceTree(copy.from);
+      const matches = copy.keepsParents
+        ? await findSourcesWithParents(tree, source, copy.exclude)
+        : await findSources(tree, source);
+      const unpacks = isAdd && (copy.unpack ?? true);
+      for (const match of matches) sources.push({ ...match, unpacks });
     }
   }
-  return [
-    ...resolvedSources,
-    ...(await writeHeredocSources(copy.heredocs, expand, layerBuilder.newPath("texts"))),
-  ];
-}
-
-/** Creates any missing directories that an instruction names. Only VOLUME may name a file. */
-export async function createDirectories(
-  layerBuilder: LayerBuilder,
-  state: StageState,
-  kind: "workdir" | "volume",
-  text: string,
-): Promise<StageState> {
-  const { workingDir, volumes, user: imageUser } = state.file.config;
-  const [paths, user] = kind === "workdir" ? [[workingDir], imageUser] : [volumes, ""];
-  const create = kind === "workdir" ? ensureDirectory : tryCreateDirectory;
-  const { work: workspace } = layerBuilder.context;
-  const layer = await layerBuilder.getOrBuild(
-    computeStepKey(state, ["directories", paths, user]),
-    text,
-    async () => {
-      const directories = workspace.layerDirectories(state.file.diffIds);
-      const root = await layerBuilder.mount(directories);
-      try {
-        const owner =
-          user === ""
-            ? { uid: 0, gid: 0 }
-            : await resolveOwner(user, createFileReader(directories));
-        for (const path of paths) await create(root.path, path, owner);
-      } finally {
-        await layerBuilder.close(root);
-      }
-      return root.upper;
-    },
-  );
-  return afterStep(state, text, state.file.config, layer);
-}
-
-/** Returns a function that reads a text file from the given layers. */
-function createFileReader(layers: readonly string[]): (path: string) => Promise<string | null> {
-  return async (path) => {
-    const bytes = await readLayeredFile(layers, path);
-    return bytes === null ? null : new TextDecoder().decode(bytes);
-  };
-}
-
-/**
- * Resolves `user[:group]` to numeric IDs. A UID without a group is also used as the GID.
- * `readImageFile` returns a text file of the image, or null if it is missing.
- */
-async function resolveOwner(
-  text: string,
-  readImageFile: (path: string) => Promise<string | null>,
-): Promise<Owner> {
-  const [user = "", group, extra] = text.split(":");
-  if (extra !== undefined) throw failure("invalid", `invalid chown string format: ${text}`);
-  const userAndGroup = group === undefined && /^\d+$/.test(user) ? `${user}:${user}` : text;
-  const files = {
-    passwd: await readImageFile("/etc/passwd"),
-    group: await readImageFile("/etc/group"),
-  };
-  const { uid, gid } = findUser(userAndGroup, [], files);
-  return { uid, gid };
+  return sources;
 }

@@ -4,7 +4,6 @@
  */
 import { createHash } from "node:crypto";
 import { readdir } from "node:fs/promises";
-import { join } from "node:path";
 import type { BuildClient } from "../../../backend/builds.ts";
 import type { ContainerControl } from "../../../backend/containers.ts";
 import { removeTree } from "../../../io/files/remove-tree.ts";
@@ -13,7 +12,8 @@ import { packArchive } from "../../../io/native/archives.ts";
 import type { Clock, InstantMs } from "../../../lib/clock.ts";
 import { failure } from "../../../lib/errors.ts";
 import type { Container } from "../../../model/container.ts";
-import type { Escape, Variables } from "../../../specs/dockerfile/expand.ts";
+import type { ArgumentScope } from "../../../specs/dockerfile/build-arguments.ts";
+import type { Variables } from "../../../specs/dockerfile/expand.ts";
 import type { StageState, StepResult } from "../../../specs/dockerfile/stage-state.ts";
 import type { ImageStore, ImageWorkspace } from "../../../specs/image/image-store.ts";
 import type { NativeCore } from "../../../wire/native-core.ts";
@@ -37,11 +37,13 @@ export interface BuilderDependencies {
   readonly containerDirectory: (containerId: string) => string;
   readonly clock: Clock;
 }
-export interface StepContext extends BuilderDependencies {
+export interface StepContext extends BuilderDependencies, ArgumentScope {
   readonly work: ImageWorkspace;
+  /** Returns an unused path in the build's working directory. */
+  readonly newPath: (name: string) => string;
   readonly cache: StepRecorder;
-  /** Returns true if the current stage may use cached steps. */
-  readonly usesCache: () => boolean;
+  /** True if the stage may use cached steps. */
+  readonly usesCache: boolean;
   /** The timestamp for all steps (SOURCE_DATE_EPOCH), or null to use the actual times. */
   readonly epoch: InstantMs | null;
   readonly cacheMounts: CacheMounts;
@@ -49,7 +51,6 @@ export interface StepContext extends BuilderDependencies {
   readonly cacheNamespace: string;
   readonly run: RunContext;
   readonly namespaces: StepNamespaces;
-  readonly escape: Escape;
   /** Proxy variables that are set for every command but not stored in the image. */
   readonly proxies: Variables;
   /** Loads the build context. */
@@ -66,7 +67,6 @@ export class LayerBuilder {
   readonly context: StepContext;
   readonly #mountedRoots: LayeredRoot[] = [];
   readonly #stepPaths: string[] = [];
-  #pathCount = 0;
 
   constructor(context: StepContext) {
     this.context = context;
@@ -82,7 +82,7 @@ export class LayerBuilder {
     build: (commit: (upper: string) => Promise<void>) => Promise<string | null>,
   ): Promise<StepResult> {
     const { cache, usesCache, work: workspace, clock, run, epoch } = this.context;
-    const cached = usesCache() ? cache.lookup(key) : null;
+    const cached = usesCache ? cache.lookup(key) : null;
     if (
       cached !== null &&
       (cached.diffId === null || workspace.layerBytes(cached.diffId) !== null)
@@ -168,15 +168,14 @@ export class LayerBuilder {
     return path;
   }
 
-  /** Returns an unused path in the build's working directory. */
   newPath(name: string): string {
-    return join(this.context.work.directory, `${name}-${this.#pathCount++}`);
+    return this.context.newPath(name);
   }
-}
 
-/** Computes the cache key of a step from the preceding state and the step's other inputs. */
-export function computeStepKey({ key }: StageState, step: readonly unknown[]): string {
-  return createHash("sha256")
-    .update(JSON.stringify([key, ...step]))
-    .digest("hex");
+  /** Computes the cache key of a step from the preceding state and the step's other inputs. */
+  computeKey({ key }: StageState, step: readonly unknown[]): string {
+    return createHash("sha256")
+      .update(JSON.stringify([this.context.rules.id, key, ...step]))
+      .digest("hex");
+  }
 }

@@ -2,8 +2,9 @@
  * Removes the mount points that a container leaves in its layer, so that identical commands produce
  * identical layers.
  */
-import { lstat, readdir, realpath, rm, rmdir } from "node:fs/promises";
+import { lstat, readdir, readlink, realpath, rm, rmdir } from "node:fs/promises";
 import { dirname, join } from "node:path";
+import { followWithin } from "../../../io/files/link-free-path.ts";
 import { findInLayers } from "../../store/layers/layered-files.ts";
 
 /**
@@ -15,12 +16,27 @@ export async function removeMountPoints(
   layers: readonly string[],
   targets: Iterable<string>,
 ): Promise<void> {
+  const paths: string[] = [];
+  for (const target of targets) paths.push(await followInLayers(layers, target));
   // Process the deepest paths first.
-  for (const target of [...targets].sort().reverse()) {
+  for (const target of paths.sort().reverse()) {
     for (let path = target; path !== "/"; path = dirname(path)) {
       if (!(await removeIfUnchanged(upper, layers, path))) break;
     }
   }
+}
+
+/** A mount point is created where the links of the image lead. */
+async function followInLayers(layers: readonly string[], path: string): Promise<string> {
+  const find = (name: string) => findInLayers(layers, name.split("/").slice(1));
+  const { resolved } = await followWithin("/", path, {
+    async lstat(name) {
+      const isLink = (await find(name))?.kind === "link";
+      return { isSymbolicLink: () => isLink };
+    },
+    readlink: async (name) => await readlink((await find(name))?.path ?? ""),
+  });
+  return resolved;
 }
 
 async function removeIfUnchanged(

@@ -4,7 +4,7 @@ import { chmod, mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { mountTargets } from "../../../engine/adapters/containers/files.ts";
 import { packArchive, unpackStream } from "../../../io/native/archives.ts";
-import { commandLine } from "../../../specs/dockerfile/configure.ts";
+import { commandLine, resolvePath } from "../../../specs/dockerfile/configure.ts";
 import { expandWord } from "../../../specs/dockerfile/expand.ts";
 import type { Instruction, RunInstruction } from "../../../specs/dockerfile/instructions.ts";
 import { withLineNumber } from "../../../specs/dockerfile/parse-error.ts";
@@ -16,11 +16,9 @@ import {
   stageVariables,
 } from "../../../specs/dockerfile/stage-state.ts";
 import { CommandFailure } from "../report.ts";
-import { openBindSource } from "./bind-source.ts";
-import { findSources } from "./copy-sources.ts";
-import { computeSourceKeys } from "./copy-step.ts";
-import { computeStepKey, type LayerBuilder } from "./layer-builder.ts";
+import type { LayerBuilder } from "./layer-builder.ts";
 import { removeMountPoints } from "./mount-points.ts";
+import { computeMountKey, openBindSource, openCacheSource } from "./mount-sources.ts";
 import { mappedBind, openRunMounts } from "./run-mounts.ts";
 import { runCommand } from "./run-step.ts";
 import { openSecretMounts, type SecretMounts } from "./secret-mounts.ts";
@@ -34,20 +32,14 @@ export async function runInstruction(
   state: StageState,
   instruction: RunInstruction & Instruction,
 ): Promise<StageState> {
-  const {
-    escape: escapeToken,
-    work: workspace,
-    cacheMounts,
-    proxies,
-    images,
-  } = layerBuilder.context;
+  const { escape: escapeToken, work: workspace, rules, proxies, images } = layerBuilder.context;
   const variables = stageVariables(state);
   const { config } = state.file;
   const mounts = withLineNumber(instruction.line, () =>
     instruction.mounts.map((text) =>
       readRunMount(text, (word) => expandWord(word, variables, escapeToken)),
     ),
-  ).map((mount) => applyCacheNamespace(mount, layerBuilder.context.cacheNamespace));
+  );
   const script = instruction.script === null ? null : `/dev/pipes/${instruction.script.name}`;
   const args =
     script === null
@@ -55,19 +47,22 @@ export async function runInstruction(
       : commandLine({ kind: "shell", text: script }, config);
   const env = argEnvironment(state);
   const { workingDir, user } = config;
+  const { spec, host } = layerBuilder.context.run.container;
   const commandInputs = {
     args,
     env: [...config.env, ...env],
     workingDir,
     user,
     script: instruction.script?.text,
+    sandbox: [spec.hostname, spec.ulimits, host.shmBytes],
   };
-  const inputs: unknown[] = [];
-  for (const mount of mounts) inputs.push([mount, await mountKey(layerBuilder, mount)]);
-  const key = computeStepKey(state, ["run", commandInputs, instruction.network, inputs]);
   const releaseCallbacks: (() => void)[] = [];
   let secretMounts: SecretMounts | null = null;
   try {
+    const keys = new Map<RunMount, string>();
+    for (const mount of mounts) keys.set(mount, await computeMountKey(layerBuilder, mount));
+    const inputs = ["run", commandInputs, instruction.network, [...keys]];
+    const key = layerBuilder.computeKey(state, inputs);
     const layer = await layerBuilder.getOrBuild(key, instruction.text, async (commit) => {
       // `RUN []` has nothing to run. A container would run the image's default command instead.
       if (args.length === 0) return null;
@@ -75,20 +70,19 @@ export async function runInstruction(
       const { request: userNamespace, mapping } = await layerBuilder.context.namespaces.choose(
         network === "default" ? layerBuilder.context.run.container.host.networkMode : network,
       );
-      const containerMounts = [
-        ...(await openRunMounts(
-          mounts,
-          workingDir,
-          cacheMounts,
-          (mount) => openBindSource(layerBuilder, mount, mapping !== undefined),
-          releaseCallbacks,
-          layerBuilder.context.run.signal,
-        )),
-      ];
+      const openSource = (mount: RunMount) =>
+        mount.type === "bind"
+          ? openBindSource(layerBuilder, mount, mapping !== undefined)
+          : openCacheSource(layerBuilder, mount, keys.get(mount) ?? "", releaseCallbacks);
+      const containerMounts = [...(await openRunMounts(mounts, workingDir, openSource))];
       secretMounts = await openSecretMounts(
         layerBuilder.context.client,
         // Linux cannot map their tmpfs before 6.3.
-        mounts.map((mount) => ({ ...mount, ...toHostOwner(mount, mapping) })),
+        mounts.map((mount) => ({
+          ...mount,
+          ...toHostOwner(mount, mapping),
+          target: mount.target && resolvePath(workingDir, mount.target),
+        })),
         layerBuilder.newPath("lent"),
       );
       containerMounts.push(...secretMounts.mounts);
@@ -111,10 +105,17 @@ export async function runInstruction(
       const imageId = canReuseImage
         ? state.imageId
         : await workspace.createImage(withoutVolumes, temporaryImageOptions);
+      const { agentSocket } = secretMounts;
+      const isSandbox = rules.hostname === "buildkitsandbox";
       const fullEnv = [
+        // A name without a value removes the engine's default.
+        ...(isSandbox && variables.get("HOSTNAME") === undefined ? ["HOSTNAME"] : []),
+        ...(agentSocket !== null && variables.get("SSH_AUTH_SOCK") === undefined
+          ? [`SSH_AUTH_SOCK=${agentSocket}`]
+          : []),
         ...env,
-        ...secretMounts.env,
         ...[...proxies].map(([name, value]) => `${name}=${value}`),
+        ...secretMounts.env,
       ];
       const command = {
         imageId,
@@ -123,6 +124,7 @@ export async function runInstruction(
         mounts: containerMounts,
         network,
         userNamespace,
+        hostname: isSandbox ? "buildkitsandbox" : "",
       };
       const { exitCode, outputEnd } = await runCommand(
         layerBuilder.context.run,
@@ -154,34 +156,10 @@ export async function runInstruction(
   }
 }
 
-function applyCacheNamespace(mount: RunMount, namespace: string): RunMount {
-  if (mount.type !== "cache" || namespace === "") return mount;
-  return { ...mount, id: `${namespace}/${mount.id || mount.target}` };
-}
-
 async function copyLayer(layerBuilder: LayerBuilder, upper: string): Promise<string> {
   const { native } = layerBuilder.context;
   const destination = layerBuilder.newPath("layer");
   const { archive } = await packArchive(native, "diff", { upper, compression: "none" });
   await unpackStream(native, { digest: null, diffId: null, devices: "make", destination }, archive);
   return destination;
-}
-
-/** Returns the cache key of a bind mount's files, which are inputs of the command. */
-async function mountKey(layerBuilder: LayerBuilder, mount: RunMount): Promise<unknown> {
-  if (mount.type !== "bind") return "";
-  const sources = await findSources(await layerBuilder.sourceTree(mount.from), mount.source || "/");
-  const step = {
-    sources,
-    target: "/",
-    owner: null,
-    mode: null,
-    keepsParents: false,
-    exclude: [],
-  };
-  return await computeSourceKeys(
-    layerBuilder.context.native,
-    step,
-    layerBuilder.context.run.signal,
-  );
 }

@@ -8,7 +8,6 @@ import { directorySize } from "../../../io/files/bytes-below.ts";
 import { makeDirectories } from "../../../io/files/make-directories.ts";
 import { listDirectory } from "../../../io/files/own-files.ts";
 import { removeTree } from "../../../io/files/remove-tree.ts";
-import { failure } from "../../../lib/errors.ts";
 import { Semaphore } from "../../../lib/semaphore.ts";
 import type { Mount } from "../../../model/task.ts";
 import { resolvePath } from "../../../specs/dockerfile/configure.ts";
@@ -113,34 +112,20 @@ export class CacheMounts {
   }
 }
 
-/**
- * Converts RUN mounts to container mounts, except for secret and SSH mounts. Appends to `releases`
- * the functions to call after the command.
- */
+/** Converts RUN mounts to container mounts, except for secret and SSH mounts. */
 export async function openRunMounts(
   mounts: readonly RunMount[],
   workingDir: string,
-  caches: CacheMounts,
-  openBindSource: (mount: RunMount) => Promise<Pick<Mount, "source" | "overlay">>,
-  releases: (() => void)[],
-  signal: AbortSignal,
+  openSource: (mount: RunMount) => Promise<Pick<Mount, "source" | "overlay">>,
 ): Promise<readonly Mount[]> {
   const containerMounts: Mount[] = [];
   for (const mount of mounts) {
     const target = resolvePath(workingDir || "/", mount.target);
-    const { readOnly, sizeBytes, mode } = mount;
-    if (mount.type === "tmpfs") {
-      containerMounts.push({ ...mountDefaults, kind: "tmpfs", target, readOnly, sizeBytes, mode });
-    } else if (mount.type === "cache") {
-      if (mount.from !== null) {
-        throw failure("not-implemented", "the from option of a cache mount is not supported");
-      }
-      const { path, release } = await caches.open(mount, signal);
-      releases.push(release);
-      containerMounts.push({ ...mappedBind, source: path, target, readOnly });
-    } else if (mount.type === "bind") {
-      containerMounts.push({ ...mappedBind, ...(await openBindSource(mount)), target, readOnly });
-    }
+    const { type, readOnly, sizeBytes, mode } = mount;
+    const tmpfs = { kind: "tmpfs", sizeBytes, mode, tmpfsOptions: ["exec"] } as const;
+    if (type === "tmpfs") containerMounts.push({ ...mountDefaults, ...tmpfs, target, readOnly });
+    else if (type === "bind" || type === "cache")
+      containerMounts.push({ ...mappedBind, ...(await openSource(mount)), target, readOnly });
   }
   return containerMounts;
 }

@@ -16,6 +16,8 @@ export interface RunCommand {
   readonly mounts: readonly Mount[];
   readonly network: "default" | "none" | "host";
   readonly userNamespace: UserNamespaceRequest | undefined;
+  /** It applies unless the user has chosen one. If empty, it is the ID of the container. */
+  readonly hostname: string;
 }
 export interface RunContext {
   readonly control: ContainerControl;
@@ -45,7 +47,7 @@ const disabledHealthCheck = {
  */
 export async function runCommand(
   { control, container, keptContainers, guard, report, signal }: RunContext,
-  { imageId, args, env, mounts, network, userNamespace }: RunCommand,
+  { imageId, args, env, mounts, network, userNamespace, hostname }: RunCommand,
   onSuccess: (containerId: string) => Promise<void>,
 ): Promise<{ readonly exitCode: number; readonly outputEnd: string }> {
   const { spec, host: hostConfig } = container;
@@ -59,6 +61,7 @@ export async function runCommand(
       ...spec,
       labels: { [buildLabel]: keptContainers === undefined ? "" : keepableLabelValue },
       image: imageId,
+      hostname: spec.hostname || hostname,
       ignoresEntrypoint: true,
       args,
       env,

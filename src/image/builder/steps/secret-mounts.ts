@@ -20,10 +20,12 @@ const secretBytesMax: number = 500 * 1024;
 export interface SecretMounts {
   readonly mounts: readonly Mount[];
   readonly env: readonly string[];
+  /** The path of the first SSH mount, also if the client has no such agent. */
+  readonly agentSocket: string | null;
   /** Closes the agent sockets and unmounts the secrets. */
   readonly release: () => Promise<void>;
 }
-type OpenedMount = Omit<SecretMounts, "release"> & { readonly close?: () => void };
+type OpenedMount = Pick<SecretMounts, "mounts" | "env"> & { readonly close?: () => void };
 const emptyMount: OpenedMount = { mounts: [], env: [] };
 
 /** Creates the secret files and SSH sockets for `RUN --mount` in the new directory `directory`. */
@@ -32,7 +34,13 @@ export async function openSecretMounts(
   mounts: readonly RunMount[],
   directory: string,
 ): Promise<SecretMounts> {
-  const requestedMounts = mounts.filter(({ type }) => type === "secret" || type === "ssh");
+  const agents = mounts
+    .filter(({ type }) => type === "ssh")
+    .map((mount, index) => ({
+      ...mount,
+      target: mount.target || `/run/buildkit/ssh_agent.${index}`,
+    }));
+  const requestedMounts = [...mounts.filter(({ type }) => type === "secret"), ...agents];
   const openedMounts: OpenedMount[] = [];
   let isMounted = false;
   const release = async () => {
@@ -50,7 +58,7 @@ export async function openSecretMounts(
     for (const [index, mount] of requestedMounts.entries()) {
       const open = mount.type === "secret" ? openSecret : openAgent;
       const opened =
-        client === null ? null : await open(client, mount, join(directory, String(index)), index);
+        client === null ? null : await open(client, mount, join(directory, String(index)));
       if (opened === null && mount.isRequired) {
         throw failure("invalid", `${mount.type} ${getMountId(mount)}: not found`);
       }
@@ -64,7 +72,7 @@ export async function openSecretMounts(
     mounts: openedMounts.flatMap((entry) => entry.mounts),
     env: openedMounts.flatMap((entry) => entry.env),
   };
-  return { ...combined, release };
+  return { ...combined, agentSocket: agents[0]?.target ?? null, release };
 }
 
 function getMountId({ type, id, target, env }: RunMount): string {
@@ -80,7 +88,8 @@ async function openSecret(
   const name = getMountId(mount);
   if (name === "") throw failure("invalid", "a mount of type secret needs an id or a target");
   const secret = await client.secret(name);
-  if (secret === null) return null;
+  if (secret === null)
+    return mount.env === null || mount.isRequired ? null : { mounts: [], env: [`${mount.env}=`] };
   if (secret.byteLength > secretBytesMax) {
     throw failure("invalid", `secret ${name} exceeds the limit of ${secretBytesMax} bytes`);
   }
@@ -95,7 +104,6 @@ async function openAgent(
   client: BuildClient,
   mount: RunMount,
   path: string,
-  index: number,
 ): Promise<OpenedMount | null> {
   const name = getMountId(mount);
   if (!(await client.hasAgent(name))) return null;
@@ -110,12 +118,7 @@ async function openAgent(
     server.listen(path, resolve);
   });
   await setOwnerAndMode(path, mount, 0o600);
-  const target = mount.target || `/run/buildkit/ssh_agent.${index}`;
-  return {
-    mounts: [bindMount(path, target, false)],
-    env: [`SSH_AUTH_SOCK=${target}`],
-    close: () => server.close(),
-  };
+  return { mounts: [bindMount(path, mount.target, false)], env: [], close: () => server.close() };
 }
 
 async function setOwnerAndMode(

@@ -9,7 +9,7 @@ import type {
   UserNamespaceSupport,
 } from "../../../model/user-namespace.ts";
 import type { BuildReport } from "../report.ts";
-import type { Owner } from "./copy-step.ts";
+import type { Owner } from "./owners.ts";
 
 export interface NodeUserNamespaces {
   support(): Promise<UserNamespaceSupport>;
