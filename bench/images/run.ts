@@ -10,6 +10,8 @@ import type { LoneNode } from "../../cluster-tests/lib/lone-node.ts";
 import { runMain } from "../../cluster-tests/lib/run-main.ts";
 import { type EngineName, startEngine } from "../../conformance/clients/engines.ts";
 import { runRegistry } from "../../conformance/clients/registry.ts";
+import { cases } from "../../conformance/dockerfiles/cases.ts";
+import { Recording, recordingPath } from "../../conformance/dockerfiles/recording.ts";
 import { runDockerfiles } from "../../conformance/dockerfiles/run.ts";
 import {
   type Bench,
@@ -27,7 +29,11 @@ import { speed } from "./speed.ts";
 const say = (line: string): void => void process.stdout.write(`${line}\n`);
 
 async function conformance({ goal }: Bench): Promise<void> {
-  goal("Dockerfiles", "no difference above", await runDockerfiles(say, null));
+  goal(
+    "Dockerfiles",
+    "no difference above",
+    await runDockerfiles(say, cases, new Recording(recordingPath)),
+  );
   goal("registry", "no failure above", await runRegistry(say));
 }
 

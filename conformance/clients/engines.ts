@@ -73,10 +73,16 @@ export async function startContainerd(node: LoneNode): Promise<void> {
 }
 
 /** Starts dockerd on a node that `isolateRunDirectory` has prepared, and waits until it responds. */
-export async function startDockerd(node: LoneNode, extraFlags: readonly string[]): Promise<void> {
+export async function startDockerd(
+  node: LoneNode,
+  extraFlags: readonly string[],
+  imageStore: "overlay2" | "containerd" = "overlay2",
+): Promise<void> {
+  const storeFlag =
+    imageStore === "overlay2" ? "--storage-driver=overlay2" : "--feature=containerd-snapshotter";
   const flags = [
     ...["--data-root", node.dataRoot, "--exec-root", "/run/docker", "--pidfile", "/run/docker.pid"],
-    ...["-H", `unix://${node.socket}`, "--storage-driver", "overlay2", ...extraFlags],
+    ...["-H", `unix://${node.socket}`, storeFlag, ...extraFlags],
     ...["--exec-opt", "native.cgroupdriver=cgroupfs", "--cgroup-parent", node.cgroupParent],
   ];
   const log = join(node.folder, "dockerd.log");
@@ -84,7 +90,10 @@ export async function startDockerd(node: LoneNode, extraFlags: readonly string[]
   const command = `DOCKER_SERVICE_PREFER_OFFLINE_IMAGE=1 exec setsid ${getDockerd().path} ${flags.join(" ")}`;
   await node.inside("sh", "-c", `(${command}) >>${log} 2>&1 </dev/null &`);
   await until("dockerd to answer", async () =>
-    existsSync(node.socket) && (await node.call("GET", "/_ping")).status === 200 ? true : null,
+    existsSync(node.socket) &&
+    (await node.call("GET", "/_ping", undefined, { raw: true })).status === 200
+      ? true
+      : null,
   );
 }
 

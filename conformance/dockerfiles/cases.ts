@@ -1,74 +1,31 @@
-/**
- * Dockerfile test cases that cover all instructions, with a variant for the older builder where
- * necessary.
- */
-
-export interface DockerfileCase {
-  readonly name: string;
-  /** The Dockerfile. If it has no FROM instruction, it is based on busybox. */
-  readonly text: string;
-  /**
-   * An equivalent Dockerfile for dockerd 20.10, which lacks heredocs, keeps mount points, and
-   * creates no directories for volumes.
-   */
-  readonly older?: string;
-  /** Extra flags for `docker build`. */
-  readonly flags?: readonly string[];
-  /** Files to add to this case's context, in addition to the common ones. */
-  readonly files?: Readonly<Record<string, string>>;
-}
-
-/**
- * The files in every context. A name with a trailing slash is an empty directory, and content that
- * starts with `->` is a symlink.
- */
-export const commonFiles: Readonly<Record<string, string>> = {
-  "a.txt": "a\n",
-  "b.txt": "b\n",
-  "dir/one.txt": "one\n",
-  "dir/two": "two\n",
-  "dir/deep/three.txt": "three\n",
-  "empty/": "",
-  "empty.py": "",
-  "run.sh": "#!/bin/sh\necho ran > /ran\n",
-  ".hidden": "hidden\n",
-  "with space.txt": "space\n",
-  "odd[1].txt": "odd\n",
-  "grüße.txt": "grüße\n",
-  link: "->a.txt",
-  dirlink: "->dir",
-};
+/** Fixed cases for all instructions. */
+import type { DockerfileCase } from "./case.ts";
+import { ruleCases } from "./rule-cases.ts";
 
 const heredocs: readonly DockerfileCase[] = [
   {
     name: "a heredoc is a script",
     text: "RUN <<EOF\necho one > /o\necho two >> /o\nEOF",
-    older: "RUN echo one > /o && echo two >> /o",
   },
   {
     name: "a heredoc is a command's input",
     text: "RUN cat > /o <<EOF\nhome is $HOME\nEOF",
-    older: 'RUN echo "home is $HOME" > /o',
   },
   {
     name: "a quoted heredoc is not expanded",
     text: "RUN cat > /o <<'EOF'\n$HOME\nEOF",
-    older: "RUN echo '$HOME' > /o",
   },
   {
     name: "a heredoc without its leading tabs",
     text: "RUN cat > /o <<-EOF\n\ttabbed\n\tEOF",
-    older: "RUN echo tabbed > /o",
   },
   {
     name: "a script with its own interpreter",
     text: "RUN <<EOF\n#!/bin/ash\necho ash > /o\nEOF",
-    older: "RUN echo ash > /o",
   },
   {
     name: "files out of heredocs",
     text: "ENV W=world\nCOPY <<one <<'two' /d/\nhello $W\none\nhello $W\ntwo",
-    older: "ENV W=world\nRUN mkdir /d && echo hello world > /d/one && echo 'hello $W' > /d/two",
   },
 ];
 
@@ -114,14 +71,12 @@ const copies: readonly DockerfileCase[] = [
   {
     name: "without some files",
     text: "COPY --exclude=*.txt --exclude=deep dir /x",
-    older: "COPY dir/two /x/",
   },
   {
     name: "parents",
     text: "COPY --parents dir/deep/three.txt /x/",
-    older: "COPY dir/deep /x/dir/deep",
   },
-  { name: "a layer of its own", text: "COPY --link dir /x", older: "COPY dir /x" },
+  { name: "a layer of its own", text: "COPY --link dir /x" },
   { name: "a variable", text: "ENV D=dir\nARG T=/x\nCOPY $D/two $T" },
   {
     name: "an ignore file",
@@ -134,11 +89,31 @@ const copies: readonly DockerfileCase[] = [
     files: { ".dockerignore": "*.txt\r\ndir\r\n.dockerignore\r\n" },
   },
   { name: "ADD of a file", text: "ADD a.txt /x" },
-  { name: "ADD unpacks an archive", text: "ADD packed.tar /x" },
-  { name: "ADD unpacks gzip", text: "ADD packed.tar.gz /x/y" },
-  { name: "ADD unpacks xz", text: "ADD packed.tar.xz /x" },
-  { name: "ADD unpacks bzip2 with owners", text: "ADD --chown=9:9 packed.tar.bz2 /x" },
-  { name: "COPY does not unpack", text: "COPY packed.tar.gz /x/" },
+  {
+    name: "ADD unpacks an archive",
+    text: "ADD packed.tar /x",
+    files: { "packed.tar": "@packed.tar" },
+  },
+  {
+    name: "ADD unpacks gzip",
+    text: "ADD packed.tar.gz /x/y",
+    files: { "packed.tar.gz": "@packed.tar.gz" },
+  },
+  {
+    name: "ADD unpacks xz",
+    text: "ADD packed.tar.xz /x",
+    files: { "packed.tar.xz": "@packed.tar.xz" },
+  },
+  {
+    name: "ADD unpacks bzip2 with owners",
+    text: "ADD --chown=9:9 packed.tar.bz2 /x",
+    files: { "packed.tar.bz2": "@packed.tar.bz2" },
+  },
+  {
+    name: "COPY does not unpack",
+    text: "COPY packed.tar.gz /x/",
+    files: { "packed.tar.gz": "@packed.tar.gz" },
+  },
 ];
 
 const runs: readonly DockerfileCase[] = [
@@ -165,33 +140,27 @@ const runs: readonly DockerfileCase[] = [
   {
     name: "a mounted context",
     text: "RUN --mount=target=/c cp /c/a.txt /x",
-    older: "COPY a.txt /x",
   },
   {
     name: "a mounted stage",
     text: "FROM busybox AS s\nRUN echo s > /s\nFROM busybox\nRUN --mount=from=s,target=/m cp /m/s /x",
-    older: "RUN echo s > /x",
   },
   {
     name: "a cache is not in the image",
     text: "RUN --mount=type=cache,target=/c touch /c/a && ls /c > /x",
-    older: "RUN echo a > /x",
   },
   {
     name: "a tmpfs is not in the image",
     text: "RUN --mount=type=tmpfs,target=/t touch /t/a && echo x > /x",
-    older: "RUN echo x > /x",
   },
   {
     name: "a secret is not in the image",
     text: "RUN --mount=type=secret,id=s wc -c < /run/secrets/s > /x",
-    older: "RUN echo 2 > /x",
     flags: ["--secret", "id=s,src=CONTEXT/a.txt"],
   },
   {
     name: "no network",
     text: "RUN --network=none ls /sys/class/net > /x",
-    older: "RUN echo lo > /x",
   },
   {
     name: "a shell",
@@ -201,12 +170,10 @@ const runs: readonly DockerfileCase[] = [
   {
     name: "the user",
     text: "USER nobody\nRUN id > /tmp/x || true\nUSER 5:6\nRUN id -u > /dev/null",
-    older: "USER nobody\nRUN true\nUSER 5:6",
   },
   {
     name: "a volume keeps what is written",
     text: "VOLUME /v\nRUN echo kept > /v/f",
-    older: "RUN mkdir /v && echo kept > /v/f\nVOLUME /v",
   },
 ];
 
@@ -239,7 +206,6 @@ const settings: readonly DockerfileCase[] = [
   {
     name: "VOLUME",
     text: 'VOLUME /a /b\nVOLUME ["/c d"]',
-    older: `RUN mkdir /a /b '/c d'\nVOLUME /a /b\nVOLUME ["/c d"]`,
   },
   { name: "WORKDIR adds up", text: "WORKDIR /a\nWORKDIR b\nWORKDIR ../c" },
   { name: "WORKDIR with a variable", text: "ENV D=/e\nWORKDIR $D/f" },
@@ -309,4 +275,5 @@ export const cases: readonly DockerfileCase[] = [
   ...heredocs,
   ...settings,
   ...stages,
+  ...ruleCases,
 ];
