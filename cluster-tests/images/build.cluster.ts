@@ -135,6 +135,16 @@ test("ADD refuses a truncated archive, and copies a compressed file that is no a
   expect((await add("open.tar")).out).toContain("\nf\n");
 });
 
+test("the classic builder keeps a name that is not UTF-8", async () => {
+  const Dockerfile = "FROM busybox\nCOPY data /data\nRUN ls /data/*/ | od -An -tx1\n";
+  const folder = await contextOf({ Dockerfile, ".dockerignore": "*.log\n", "data/a.log": "" });
+  const directory = Buffer.from(`${folder}/data/m\xe4rz`, "latin1");
+  await mkdir(directory);
+  await writeFile(Buffer.concat([directory, Buffer.from("/\xe4", "latin1")]), "");
+  const { code, out, err } = await run("docker", ["build", folder], { env: environment() });
+  expect([code, out], err).toEqual([0, expect.stringMatching(/^ (e4|3f) 0a$/m)]);
+});
+
 test("VOLUME may name a file, and an image without a command has none in inspect", async () => {
   const Dockerfile = "FROM scratch\nCOPY top.txt /f\nVOLUME /f\n";
   const { out, err } = await build({ Dockerfile, ...files }, "-q");
@@ -475,6 +485,17 @@ RUN --network=none echo said
         },
         120_000,
       );
+
+      test("refuses a name that is not UTF-8, and warns about what BuildKit does in silence", async () => {
+        const Dockerfile = "FROM busybox\nCOPY --chown=ana --exclude=a.csv data/* /data/\n";
+        const folder = await contextOf({ Dockerfile, "data/a.csv": "" });
+        const { err } = await builds(folder);
+        expect(err).toContain("WARNING: unable to find user ana");
+        expect(err).toContain("WARNING: a.csv is copied, because --exclude applies only inside");
+        await writeFile(Buffer.from(`${folder}/data/m\xe4rz.csv`, "latin1"), "");
+        const refused = await builds(folder);
+        expect([refused.code, refused.err]).toEqual([1, expect.stringMatching(/UTF-8/)]);
+      }, 60_000);
 
       test("reports why a build failed", async () => {
         const folder = await contextOf({ Dockerfile: "FROM busybox\n\nRUN exit 7\n" });

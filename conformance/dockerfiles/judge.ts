@@ -7,6 +7,8 @@ const refusals: readonly RegExp[] = [
   /--security=insecure is not supported/,
   /# syntax=.* is not supported/,
   /query of a Git address is not supported/,
+  /git over SSH is not supported/,
+  /directory that is not empty with a file is not supported/,
   /SOURCE_DATE_EPOCH: .* is not a number/,
 ];
 

@@ -74,6 +74,7 @@ const copies: readonly DockerfileCase[] = [
   },
   { name: "--exclude and a source that it matches", text: "COPY --exclude=a.txt *.txt /x/" },
   { name: "--link follows no link", text: "COPY --link a.txt /lib/" },
+  { name: "the name of an owner without an image", text: "FROM scratch\nCOPY --chown=app a.txt /" },
   { name: "--chmod of new directories", text: "COPY --chmod=700 a.txt /x/y/" },
   {
     name: "a checksum with a variable",
@@ -149,6 +150,11 @@ const stages: readonly DockerfileCase[] = [
 
 /** docs/reference/builds.md lists these. */
 const deviations: readonly DockerfileCase[] = [
+  {
+    name: "an archive with a file in place of a full directory",
+    text: "RUN mkdir -p /x/one.txt/a\nADD a.tgz /x",
+    files: archive,
+  },
   { name: "a query in a Git address", text: `ADD ${repository}?tag=v1 /x` },
   {
     name: "a variable in --from",

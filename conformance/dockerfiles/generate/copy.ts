@@ -19,7 +19,7 @@ const contextSources = [
     "grüße.txt",
   ],
   ...[
-    "star[*]",
+    "./-d*",
     "cost\\$A",
     "./-dash",
     `\${D:-dir}`,

@@ -1,6 +1,7 @@
 /** Recognizes and extracts the archives of ADD. */
 import { createReadStream } from "node:fs";
 import { lstat, mkdir, open, readdir } from "node:fs/promises";
+import { constants } from "node:os";
 import { join } from "node:path";
 import { unpackStream } from "../../../io/native/archives.ts";
 import { blockBytes, hasValidChecksum } from "../../../io/tar/tar-reader.ts";
@@ -54,7 +55,12 @@ export async function extractArchive(
   try {
     await unpackStream(native, { ...unchecked, ...location, merge }, content);
   } catch (error) {
-    if (!(error instanceof NativeError && error.nativeCode === "invalid")) throw error;
+    if (!(error instanceof NativeError)) throw error;
+    if (error.errno === constants.errno.ENOTEMPTY) {
+      const reason = "replacing a directory that is not empty with a file is not supported";
+      throw failure("invalid", `extracting ${source.name}: ${reason}; remove it first`, error);
+    }
+    if (error.nativeCode !== "invalid") throw error;
     const reason = `unexpected EOF or an invalid entry: ${error.reason}`;
     throw failure("invalid", `extracting ${source.name}: ${reason}`, error);
   }
