@@ -464,6 +464,22 @@ test("saves images, and prunes them according to Docker's filters", async () => 
   ]);
 });
 
+test("an image that the swarm has built is removed with its source tags, and by force if it is needed", async () => {
+  const [first] = served.state.images;
+  if (first !== undefined) served.state.images = [{ ...first, tags: ["shoal-source:key"] }];
+  const remove = (query = "") => served.call("DELETE", `/images/${ids.image}${query}`);
+  served.state.retainedImages = [ids.image];
+  expect((await remove()).json()).toMatchObject({
+    message: expect.stringContaining("must be forced"),
+  });
+  await remove("?force=1");
+  served.state.retainedImages = [];
+  await remove();
+  expect(served.state.calls).toMatchObject(
+    [true, false].map((force) => ({ value: { options: { force, withSourceTags: true } } })),
+  );
+});
+
 test("images with slashes in their name are found, tagged and removed", async () => {
   const [first] = served.state.images;
   if (first !== undefined) served.state.images = [{ ...first, tags: ["reg.io:5000/a/b:1"] }];

@@ -62,6 +62,8 @@ export interface ImageBackend {
       readonly platform?: string | null;
       /** The IDs of parent images that must not be removed. */
       readonly retained?: ReadonlySet<string>;
+      /** If true, the `shoal-source` tags do not keep the image, and are removed with it. */
+      readonly withSourceTags?: boolean;
     },
   ): Promise<readonly RemovedImage[]>;
   /** Removes the images that match the filter and are not used by a container or another image. */

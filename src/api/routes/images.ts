@@ -8,6 +8,7 @@ import { errorMessage, failure } from "../../lib/errors.ts";
 import { clientMessage } from "../../lib/go-errors.ts";
 import { parseLimitedJson } from "../../lib/json-limits.ts";
 import { maskCredentials } from "../../lib/url-credentials.ts";
+import { isSourceTag } from "../../specs/image/retention.ts";
 import type { ApiContext } from "../context.ts";
 import { writeHistory, writeImage, writeImageSummary } from "../convert/image.ts";
 import { imageForVersion, imageSummaryForVersion } from "../convert/versioned.ts";
@@ -159,10 +160,21 @@ export function imageRoutes(routes: RouteTable, context: ApiContext): void {
     const platform = getPlatform(query);
     const prune = !query.flag("noprune");
     const mayRemoveParents = prune && (await hasUntaggedParent(backend.images, reference));
+    const force = query.flag("force");
+    const { id, tags } = await backend.images.get(reference, platform);
+    // The swarm has built or copied such an image. Removing one of these tags is an ordinary untag.
+    const withSourceTags = tags.length > 0 && tags.every(isSourceTag) && !isSourceTag(reference);
+    if (withSourceTags && !force && (await backend.listRetainedImages()).has(id)) {
+      throw failure(
+        "conflict",
+        `conflict: unable to remove ${reference} (must be forced) - a service or one of its revisions uses the image`,
+      );
+    }
     const removed = await backend.images.remove(reference, {
-      force: query.flag("force"),
+      force,
       prune,
       platform,
+      ...(withSourceTags && { withSourceTags }),
       ...(mayRemoveParents && { retained: await backend.listRetainedImages() }),
     });
     return sendJson(reply, removed.map(writeRemoved));

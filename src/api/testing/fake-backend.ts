@@ -73,7 +73,7 @@ export function fakeBackend(state: FakeState): ServerBackend {
     swarmBackups: fakeSwarmBackups,
     history: fakeHistory,
     nodeDisks: { measure: async () => [], prune: async () => [] },
-    listRetainedImages: async () => new Set(),
+    listRetainedImages: async () => new Set(state.retainedImages),
     dashboard: {
       createSignInLink: async () => "http://192.0.2.1:8080/#link",
       signOutAll: async () => {},

@@ -44,6 +44,8 @@ export interface FakeState {
   configs: Secret[];
   localNetworks: LocalNetwork[];
   images: Image[];
+  /** The IDs of the images that services or revisions use. */
+  retainedImages?: readonly string[];
   containers: Container[];
   volumes: Volume[];
   events: EngineEvent[];

@@ -146,6 +146,8 @@ export interface RemovalOptions {
   readonly platform?: string | null;
   /** The IDs of parent images that must not be removed. */
   readonly retained?: ReadonlySet<string>;
+  /** If true, the `shoal-source` tags do not keep the image, and are removed with it. */
+  readonly withSourceTags?: boolean;
 }
 export interface PruneOptions {
   /** Removes only untagged images. */

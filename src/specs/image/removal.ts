@@ -8,6 +8,7 @@ import { followLinks } from "../../lib/follow-links.ts";
 import { digestHex } from "./content-store.ts";
 import type { ImageUse } from "./image-store.ts";
 import { familiarName, parseReference } from "./reference.ts";
+import { isSourceTag } from "./retention.ts";
 
 /** The information about images that the removal rules need. */
 export interface ImageRelations {
@@ -28,6 +29,8 @@ export interface RemovalRequest {
   readonly prune: boolean;
   /** The IDs of parent images that must not be removed. */
   readonly retained?: ReadonlySet<string>;
+  /** If true, the `shoal-source` tags do not keep the image, and are removed with it. */
+  readonly withSourceTags?: boolean;
 }
 /** One step of a removal. Steps are applied in order. */
 export type RemovalStep =
@@ -36,9 +39,12 @@ export type RemovalStep =
 /** Returns the steps of a removal. Throws ShoalError("conflict") with Docker's wording. */
 export function planRemoval(
   images: ImageRelations,
-  { id, name, reference, force, prune, retained }: RemovalRequest,
+  { id, name, reference, force, prune, retained, withSourceTags }: RemovalRequest,
 ): readonly RemovalStep[] {
-  const names = images.names(id);
+  const allNames = images.names(id);
+  const names = allNames.filter(
+    (entry) => !withSourceTags || entry === name || !isSourceTag(entry),
+  );
   if (name === null) {
     // Removal by ID also removes the names, if they are all in one repository and include at most
     // one tag.
@@ -59,7 +65,7 @@ export function planRemoval(
     // If the image is still needed, remove only the reference and leave the image untagged.
     if (findConflict(images, id, { force, hasOtherNames: false }) !== null) return untagged;
   }
-  const steps: RemovalStep[] = names.map((entry) => ({ untag: entry, id }));
+  const steps: RemovalStep[] = allNames.map((entry) => ({ untag: entry, id }));
   // A stopped container may be started again, so its image is kept even if removal is forced.
   if (images.uses(id).some(({ isFinishedTask }) => !isFinishedTask)) return steps;
   steps.push({ remove: id });

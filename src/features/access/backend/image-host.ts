@@ -1,4 +1,5 @@
 /** The node on which users store images, and the limits of their disk use. */
+import { type Message, say } from "../../../lib/advice.ts";
 import { failure } from "../../../lib/errors.ts";
 import { type DiskSpace, diskThresholds } from "../../../model/disk-level.ts";
 import type { View } from "../../../store/types.ts";
@@ -34,19 +35,19 @@ export async function requireRoom(
   );
 }
 
-/** Throws unless the user may add an image. `remedy` names the command that frees `usedBytes`. */
+/** Throws unless the user may add an image. `advise` says how to free `usedBytes`. */
 export async function requireShare(
   host: Pick<ImageHost, "readSpace">,
   user: UserSpec,
   usedBytes: number,
-  remedy: string,
+  advise: () => Promise<Message>,
 ): Promise<void> {
   await requireRoom(host, 0);
   const bytesMax = ((await host.readSpace()).sizeBytes * userImagesPercentMax) / 100;
   if (usedBytes < bytesMax) return;
   throw failure(
     "failed-precondition",
-    `cannot store the image: the images of the stacks of user ${user.name} use ${formatMebibytes(usedBytes)}, and may use ${formatMebibytes(bytesMax)} of this manager's disk; remove some with ${remedy}`,
+    say`cannot store the image: the images of the stacks of user ${user.name} use ${formatMebibytes(usedBytes)}, and may use ${formatMebibytes(bytesMax)} of this manager's disk; ${await advise()}`,
   );
 }
 

@@ -338,6 +338,50 @@ describe("an image that the swarm has built", () => {
     expect(await listNames()).toEqual([own.name]);
   });
 
+  async function addDeployed() {
+    const built = await addBuilt("shop", "shop_web");
+    await store.collection.addSourceKeys(built.id, ["one", "two"], true);
+    return built;
+  }
+
+  test.each(["id", "name", "pin"] as const)(
+    "is deleted by its %s, unless a service needs it",
+    async (kind) => {
+      const built = await addDeployed();
+      const remove = (force: boolean) => user.images.remove(built[kind], { force, prune: true });
+      proposer.commit([insertStackService("crm", "web", built.pin)]);
+      retained.add(built.id);
+      await expect(remove(true)).rejects.toThrow("a service or one of its revisions uses");
+      proposer.commit([insertStackService("shop", "web", built.pin)]);
+      await expect(remove(true)).rejects.toThrow("- service shop_web uses the image");
+      expect(await listNames()).toEqual([built.name]);
+      retained.clear();
+      expect(await remove(false)).toContainEqual({ deleted: built.id });
+      expect(await listTags(store)).toEqual(["crm_web:1", "postgres:17", "shoal-source:abc"]);
+    },
+  );
+
+  test("keeps its source tags while an admin's tag keeps it", async () => {
+    const { id } = await addDeployed();
+    await store.tag(id, "kept:1");
+    await user.images.remove(id, { force: true, prune: true });
+    expect((await store.get(id)).tags).toHaveLength(3);
+  });
+
+  test("does not count toward the share, unless the user tags it", async () => {
+    const { id } = await addDeployed();
+    space.sizeBytes = 4;
+    await user.images.tag(id, "shop_web:1");
+    const refusal = (text: string) => expect(add(user.images, "shop_b:1")).rejects.toThrow(text);
+    await refusal("`docker image rm`, such as shop_web:1");
+    retained.add(id);
+    await refusal("services or their revisions use all of them");
+    await store.remove("shop_web:1", { force: false, prune: false });
+    await addDeployed();
+    expect(await listNames()).toHaveLength(1);
+    expect(await add(user.images, "shop_b:1")).toEqual(["Loaded image: shop_b:1"]);
+  });
+
   test("can be shared by an admin's tag", async () => {
     const { id } = await addBuilt("shop_admin", "shop_admin_a");
     proposer.commit([insertStackService("shop_admin", "a", "busybox")]);

@@ -2,11 +2,12 @@
 import type { Backend } from "../../../backend/backend.ts";
 import type { ArchiveGuard, ImageBackend, RemovedImage } from "../../../backend/images.ts";
 import type { RegistryBackend } from "../../../backend/registry.ts";
+import { command, say } from "../../../lib/advice.ts";
 import { failure, ShoalError } from "../../../lib/errors.ts";
 import type { Image } from "../../../model/image.ts";
 import type { RegistryCredentials } from "../../../model/registry.ts";
 import { parseReference } from "../../../specs/image/reference.ts";
-import { isShortImageId } from "../../../specs/image/retention.ts";
+import { isShortImageId, isSourceTag } from "../../../specs/image/retention.ts";
 import type { View } from "../../../store/types.ts";
 import {
   type ImageViewer,
@@ -21,6 +22,7 @@ import {
   ownsImage,
   toOwnImage,
 } from "../control/image-rights.ts";
+import { findImageUser } from "../control/image-users.ts";
 import { deny, notFoundError, type UserSpec } from "../model/user.ts";
 import { reserveForAdmins } from "./admin-only.ts";
 import { type ImageHost, requireRoom, requireShare } from "./image-host.ts";
@@ -84,10 +86,18 @@ export class UserImages {
     requireOwnImageName(this.viewer(), verb, name);
   }
 
+  /** Only tagged images count. The others belong to deployments, and the swarm frees them itself. */
   async requireShare(): Promise<void> {
     const { host } = this.#access;
-    const usedBytes = host.measure(new Set((await this.list()).map(({ id }) => id)));
-    await requireShare(host, this.user, usedBytes, "`docker image rm`");
+    const tagged = (await this.list()).filter(({ tags }) => tags.length > 0);
+    const usedBytes = host.measure(new Set(tagged.map(({ id }) => id)));
+    await requireShare(host, this.user, usedBytes, async () => {
+      const retained = await this.#backend.listRetainedImages();
+      const unused = tagged.filter(({ id }) => !retained.has(id)).flatMap(({ tags }) => tags);
+      return unused.length > 0
+        ? `remove some with \`docker image rm\`, such as ${unused.slice(0, 3).join(", ")}`
+        : say`services or their revisions use all of them; remove a stack that you no longer need and then its images, or let ${command("stack deploy")} build the image, because its images do not count`;
+    });
   }
 
   /** A pipeline replaces its tags all the time, and cannot see the images that have lost theirs. */
@@ -191,11 +201,12 @@ export function restrictImages(
       requireGrant("remove");
       const image = await own.require(reference, true, platform);
       const names = selectRemovedNames(own, image, reference, force);
-      const isLast = image.tags.every((tag) => names.includes(tag));
+      const isLast = image.tags.every((tag) => names.includes(tag) || isSourceTag(tag));
       if (isLast && (await listRetainedImages()).has(image.id)) {
+        const subject = findImageUser(own.viewer(), image) ?? "a service or one of its revisions";
         throw failure(
           "conflict",
-          `conflict: unable to remove ${reference} (cannot be forced) - a service or one of its revisions uses the image`,
+          `conflict: unable to remove ${reference} (cannot be forced) - ${subject} uses the image`,
         );
       }
       const removed: RemovedImage[] = [];
@@ -204,7 +215,7 @@ export function restrictImages(
         const current = await own.find(name);
         if (current?.id !== image.id || findSelectedName(current, name) === null) continue;
         // An untagged parent may be an admin's. Garbage collection removes the steps of builds.
-        removed.push(...(await images.remove(name, { force, prune: false })));
+        removed.push(...(await images.remove(name, { force, prune: false, withSourceTags: true })));
       }
       return removed;
     },

@@ -104,7 +104,7 @@ function toRegistryUser(
         host,
         user,
         measure(),
-        "`skopeo delete`, which frees their space a day later",
+        async () => "remove some with `skopeo delete`, which frees their space a day later",
       );
     },
     limitUpload: (bytes) => withRoomChecks(bytes, (needed) => requireRoom(host, needed)),
