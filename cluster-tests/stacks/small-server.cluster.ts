@@ -109,7 +109,7 @@ test.runIf(isLong)(
     await site.fill(site.server, 40);
     expect(await site.deploy("COPY", 20 * megabyte)).toMatch(/removed .*40 MB of images of old/);
     expect(await site.shoal(1, "stack", "rollback", "--to", "1", "shop")).toContain(
-      'shoal stack history shop" does not show "images removed"',
+      '"shoal stack rollback --to 3 shop"',
     );
     expect(await site.listRestorable()).not.toContain("1");
     expect(await site.deploy("RUN", 300 * megabyte, 1)).toContain("ran out of disk space");

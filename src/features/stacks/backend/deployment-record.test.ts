@@ -385,7 +385,7 @@ test("the summary of a revision lasts for 30 days", async () => {
     IsSummary: true,
   });
   await expect(stack.backend.stacks.rollBack("st", 1, noOptions)).rejects.toThrow(
-    'it is too old to restore; choose a later revision that "shoal stack history st" shows',
+    /it is too old to restore; .*"shoal stack rollback --to 12 st"/,
   );
   await stack.pass(31 * 24 * 60 * minuteMs);
   await stack.deploy(web("app:12"));

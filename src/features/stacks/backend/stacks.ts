@@ -13,6 +13,7 @@ import { waitForName } from "../../expiry/backend/waiting.ts";
 import { decideStep, visibleRows } from "../control/deployment-steps.ts";
 import { describeStepError } from "../control/rehearsal.ts";
 import {
+  findRestorableRevision,
   listServiceRevisions,
   readArchivedSpec,
   requireImages,
@@ -201,10 +202,11 @@ export function createStackBackend(options: StackDeployerOptions): DeploymentBac
     },
     async rollBackService(reference, number) {
       const { warnings } = await store.change(reference, (view) => {
-        const { id, spec: current } = findService(view, reference);
+        const service = findService(view, reference);
+        const { id, spec: current } = service;
         const { name } = current;
         const revision = requireRevision(listServiceRevisions(view, id), number, `service ${name}`);
-        requireImages(revision, "service", name);
+        requireImages(revision, "service", name, () => findRestorableRevision(view, service));
         const spec = withScale(readArchivedSpec(view, revision.spec, number), current);
         const step = { kind: "service", name, spec, origin: "revision" } as const;
         const context = deployer.createContext(null);

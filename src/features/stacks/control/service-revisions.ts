@@ -1,6 +1,6 @@
 /** Records a revision for each change of a service's spec, and restores specs from revisions. */
 
-import { command, say } from "../../../lib/advice.ts";
+import { command, type Message, say } from "../../../lib/advice.ts";
 import type { InstantMs } from "../../../lib/clock.ts";
 import { failure } from "../../../lib/errors.ts";
 import { runToCompletion } from "../../../lib/steps.ts";
@@ -255,16 +255,44 @@ export function requireRevision<R extends { readonly number: number }>(
   );
 }
 
-/** Throws if the revision of a stack or a service has given up its images. */
+/**
+ * Throws if the revision of a stack or a service has given up its images. `findRestorable` returns the
+ * revision to advise instead.
+ */
 export function requireImages(
   { number, imageRemoval }: Revision & { readonly number: number },
   kind: "stack" | "service",
   name: string,
+  findRestorable: () => { readonly number: number } | undefined = () => undefined,
 ): void {
   if (imageRemoval === undefined) return;
   throw failure(
     "failed-precondition",
-    say`cannot roll back ${kind} ${name} to revision ${String(number)}: its images were removed because node ${imageRemoval.nodeName} was short of disk space; deploy that version again from its source, or choose a revision for which ${command(`${kind} history`, name)} does not show "images removed"`,
+    say`cannot roll back ${kind} ${name} to revision ${String(number)}: its images were removed because node ${imageRemoval.nodeName} was short of disk space; ${adviseRestorable(kind, name, findRestorable())}`,
+  );
+}
+
+/** Advises what to do instead of restoring a revision that is lost. */
+export function adviseRestorable(
+  kind: "stack" | "service",
+  name: string,
+  restorable: { readonly number: number } | undefined,
+): Message {
+  const redeploy = "deploy that version again from its source";
+  if (restorable === undefined) return redeploy;
+  const flags = ["--to", String(restorable.number)];
+  return say`${redeploy}, or run ${command(`${kind} rollback`, name, { flags })} for the newest other revision that can be restored`;
+}
+
+/** Returns the newest revision that has worked, can be restored and differs from the service. */
+export function findRestorableRevision(view: View, service: Service): ServiceRevision | undefined {
+  const revisions = listServiceRevisions(view, service.id);
+  return revisions.findLast(
+    ({ spec, imageRemoval }, index) =>
+      revisions[index + 1]?.previousOutcome === "deployed" &&
+      imageRemoval === undefined &&
+      findRemovedFile(spec, view) === null &&
+      !matchesRevision(view, service, spec),
   );
 }
 

@@ -4,6 +4,7 @@ import { command, getText, type Message, say } from "../../../lib/advice.ts";
 import type { InstantMs } from "../../../lib/clock.ts";
 import { failure, ShoalError } from "../../../lib/errors.ts";
 import { isRolledBack } from "../../../manager/common/dependencies.ts";
+import { findRemovedFile } from "../../../manager/common/file-names.ts";
 import { withUpdatedSecrets } from "../../../manager/common/updated-files.ts";
 import { isOnTrial, lacksRollbackTarget } from "../../../manager/control/rollback-target.ts";
 import { sortByDependencies } from "../../../model/depends-on.ts";
@@ -22,6 +23,7 @@ import { listBackups, listSummaries, readDeployment } from "./deployment/records
 import { type DeploymentStep, findStackService } from "./deployment-steps.ts";
 import { listServingRemovals } from "./late-removals.ts";
 import {
+  adviseRestorable,
   archiveSpec,
   judgeVersion,
   listServiceRevisions,
@@ -62,7 +64,7 @@ export function planStackRollback(
   if (listSummaries(view, stack).some((summary) => summary.number === number)) {
     throw failure(
       "not-found",
-      say`cannot roll stack ${stack} back to revision ${String(number)}: it is too old to restore; choose a later revision that ${command("stack history", stack)} shows as deployed`,
+      say`cannot roll stack ${stack} back to revision ${String(number)}: it is too old to restore; ${adviseRestorable("stack", stack, findRestorable(view, history))}`,
     );
   }
   const target =
@@ -76,7 +78,7 @@ export function planStackRollback(
       `cannot roll back stack ${stack} to revision ${target.number}: ${reason}; choose another revision`,
     );
   }
-  requireImages(target, "stack", stack);
+  requireImages(target, "stack", stack, () => findRestorable(view, history));
   const kept = new Set([...target.services.map(({ name }) => name), ...target.otherServices]);
   const later = revisions.filter((revision) => revision.number > target.number);
   const added = listDeployedServices(view, stack, later).filter(({ spec }) => !kept.has(spec.name));
@@ -337,6 +339,20 @@ function findLastSuccess(view: View, stack: string, history: History): StackRevi
     others.length === 0
       ? say`stack ${stack} has no earlier revision to roll back to; ${recordingNotice}`
       : `stack ${stack} has no earlier revision that a rollback selects by default; it skips ${listed.join(", ")}; ${advice}`,
+  );
+}
+
+/** Returns the newest revision that has worked, can be restored and differs from the latest one. */
+function findRestorable(view: View, { revisions, getOutcome }: History): StackRevision | undefined {
+  const latest = revisions.at(-1);
+  const hasFiles = (spec: ArchivedSpec) =>
+    findRemovedFile(withUpdatedSecrets(view, spec), view) === null;
+  return revisions.findLast(
+    (revision) =>
+      getOutcome(revision) === "deployed" &&
+      revision.imageRemoval === undefined &&
+      revision.services?.every(hasFiles) &&
+      !hasSameServices(view, revision, latest ?? revision),
   );
 }
 
