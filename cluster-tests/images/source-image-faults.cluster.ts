@@ -8,6 +8,7 @@ import { Services } from "../lib/services.ts";
 import { type Client, provide } from "../lib/source-images.ts";
 import { testSwarm } from "../lib/test-swarm.ts";
 
+const hasCompose = existsSync("/usr/bin/docker-compose");
 const hasRestic = existsSync("/usr/bin/restic");
 
 describe.runIf(isLong)("builds and faults", () => {
@@ -69,30 +70,37 @@ describe.runIf(isLong)("builds and faults", () => {
     240_000,
   );
 
-  test("the commands that a build without enough memory advises deploy the image", async () => {
-    const project = new TestProject({ Dockerfile: "FROM busybox\nCMD exec sleep 1d\n" });
-    const allocate = "FROM busybox\nRUN head -c 1500000000 /dev/zero | tail";
-    const source = project.build("small_web", { dockerfile: { text: allocate } });
-    const message = await provide({ env, stack: "small" }, project.directory, [source]).then(
-      () => "",
-      (error: Error) => error.message,
-    );
-    const [, advice = ""] = /add swap space to the node, or (.*)/.exec(message) ?? [];
-    const [build, save, load, image] = [...advice.matchAll(/"([^"]+)"/g)].map(([, text]) => text);
-    const inProject = (machine: string, script: string) =>
-      must("sh", ["-ec", `cd ${project.directory}; PATH=${programs}:$PATH; ${script}`], {
-        env: swarm.dockerEnvironment(machine),
+  test.runIf(hasCompose)(
+    "the commands that a build without enough memory advises deploy the image",
+    async () => {
+      const project = new TestProject({ Dockerfile: "FROM busybox\nCMD exec sleep 1d\n" });
+      const allocate = "FROM busybox\nRUN head -c 1500000000 /dev/zero | tail";
+      const source = project.build("small_web", { dockerfile: { text: allocate } });
+      const message = await provide({ env, stack: "small" }, project.directory, [source]).then(
+        () => "",
+        (error: Error) => error.message,
+      );
+      const [, advice = ""] = /add swap space to the node, or (.*)/.exec(message) ?? [];
+      const [image, build, save, load] = [...advice.matchAll(/"([^"]+)"/g)].map(([, text]) => text);
+      const inProject = (machine: string, script: string) =>
+        must("sh", ["-ec", `cd ${project.directory}; PATH=${programs}:$PATH; ${script}`], {
+          env: swarm.dockerEnvironment(machine),
+        });
+      const imageKey = image?.replace(/ (.*)/, ' "$1"');
+      project.write({ "compose.yaml": `services: {web: {${imageKey}, build: .}}` });
+      // The worker's engine stands for that of the user's computer, and Debian's Compose for the plugin.
+      const composeBuild = build?.replace("docker compose", "docker-compose -f compose.yaml");
+      await inProject(w1, `${composeBuild?.replace("SERVICE", "web")}; ${save}`);
+      const placement = "placement: {constraints: [node.role==manager]}";
+      project.write({
+        "compose.yaml": `services: {web: {${imageKey}, stop_signal: KILL, deploy: {${placement}}}}`,
       });
-    // The worker's engine stands for that of the user's computer.
-    await inProject(w1, `${build}; ${save}`);
-    const placement = "placement: {constraints: [node.role==manager]}";
-    project.write({
-      "compose.yaml": `services: {web: {${image?.replace(/ (.*)/, ' "$1"')}, stop_signal: KILL, deploy: {${placement}}}}`,
-    });
-    await inProject(m1, `${load}; shoal stack deploy small`);
-    await services.settled("small_web", 1);
-    await shoal("stack", "rm", "small");
-  }, 120_000);
+      await inProject(m1, `${load}; shoal stack deploy small`);
+      await services.settled("small_web", 1);
+      await shoal("stack", "rm", "small");
+    },
+    120_000,
+  );
 
   test("after the node that built has lost power, a build, a scale and a rollback work", async () => {
     const constraint = "node.role==worker";

@@ -99,6 +99,8 @@ export interface BuildConfinement {
   readonly onlyCopies?: boolean;
   /** True if other builds may pass it in the queue. */
   readonly hasLowPriority?: boolean;
+  /** The repository of the image, such as `shop_web`, if it is built for a service of a project. */
+  readonly repository?: string;
 }
 
 export interface BuildRequest {

@@ -3,15 +3,14 @@ import { readCreateRequest } from "../../api/convert/create-container.ts";
 import type { BuildLine, BuildRequest } from "../../backend/builds.ts";
 import { abortable } from "../../lib/abortable.ts";
 import { createTestClock } from "../../manager/testing/clock.ts";
-import { projectLabel } from "../../model/image.ts";
 import { Confinement, type StepGuard } from "./confinement.ts";
 
 const mebibyte = 1024 * 1024;
 type Emit = (line: BuildLine) => Promise<void>;
 
 function setUp(changes: Partial<BuildRequest> = {}) {
-  const [labels, container] = [{ [projectLabel]: "shop" }, createRequest({})];
-  const build = { tags: [], labels, platform: "linux/amd64", container, ...changes };
+  const container = createRequest({});
+  const build = { tags: [], platform: "linux/amd64", container, ...changes };
   const clock = createTestClock();
   const node = { memory: 1_000 * mebibyte, swap: 0, disk: 500 * mebibyte, refusesForks: false };
   const actions: string[] = [];
@@ -94,14 +93,24 @@ test.each([
 );
 
 test.each([
-  [[], 0, /no swap space.*add swap space.*linux.amd64 -t shop_app:1 .*"image: shop_app:1"/],
-  [["shop_web:2"], 0, /-t shop_web:2 \.", .* shop_web:2" and "shoal load -i image.tar"$/],
+  [
+    [],
+    0,
+    /no swap space.*add swap space.*"image: shop_web:1".*=linux.amd64 docker compose build SERVICE", "docker save -o image.tar shop_web:1"/,
+  ],
+  [
+    ["shop_web:2"],
+    0,
+    /there with --platform linux.amd64, .* shop_web:2" and "shoal load -i image.tar"$/,
+  ],
   [["shop_web:2"], 100, /; raise --memory$/],
 ])(
   "a build of %j with --memory %d that runs out of memory has a way out",
   async (tags, asked, advice) => {
     const container = createRequest({ Memory: asked * mebibyte });
-    const building = setUp({ tags, container }).run((guard) => {
+    const repository = tags.length === 0 && { repository: "shop_web" };
+    const confinement = { scope: "shop", allowsHostNetwork: false, ...repository };
+    const building = setUp({ tags, container, confinement }).run((guard) => {
       guard.limit(container);
       return guard.onExited("a", 137);
     });

@@ -10,7 +10,6 @@ import type { Container } from "../../model/container.ts";
 import { type DiskSpace, diskLevel } from "../../model/disk-level.ts";
 import { NoRoom, spaceAboveReserve } from "../../model/disk-reserve.ts";
 import { formatDiskSize } from "../../model/disk-usage.ts";
-import { projectLabel } from "../../model/image.ts";
 import { BuildQueue } from "./queue.ts";
 
 const mebibyte = 1024 * 1024;
@@ -224,15 +223,20 @@ class BuildWatch implements StepGuard {
   }
 }
 
-function adviseOtherBuilder({ tags, labels, platform }: BuildRequest): Advice {
-  // A build of `shoal stack deploy` has no tag, and always has the label.
-  const [name = `${labels[projectLabel]}_app:1`] = tags;
-  const build = ["docker build", ...(platform ? ["--platform", platform] : []), "-t", name, "."];
+/** Only the client knows the paths and the secrets of a build, so the advice repeats none of its options. */
+function adviseOtherBuilder({ tags, platform, confinement }: BuildRequest): Advice {
+  const start = "build the image with the Docker on your own computer";
+  const repository = confinement?.repository;
+  const name = repository === undefined ? (tags[0] ?? "IMAGE") : `${repository}:1`;
   const load = command("load", null, { rest: ["-i", "image.tar"] });
-  const steps = say`build the image with the Docker on your own computer: run "${build.join(" ")}", "docker save -o image.tar ${name}" and ${load}`;
-  if (tags.length > 0) return steps;
+  const transfer = say`"docker save -o image.tar ${name}" and ${load}`;
+  if (repository === undefined) {
+    const option = platform ? ` with --platform ${platform}` : "";
+    return say`${start}: repeat the build there${option}, and run ${transfer}`;
+  }
+  const build = `${platform ? `DOCKER_DEFAULT_PLATFORM=${platform} ` : ""}docker compose build SERVICE`;
   const rest = ["--build-constraint-add", { placeholder: "CONSTRAINT" }];
-  return say`${steps}, and replace the service's key build with "image: ${name}". If the swarm has a larger node, select it with ${command("swarm update", null, { rest })}`;
+  return say`${start}: set "image: ${name}" on the service, run "${build}", ${transfer}, and then remove the service's key build. If the swarm has a larger node, select it with ${command("swarm update", null, { rest })}`;
 }
 
 /** `requestedBytes` is the memory limit that the user has asked for, or 0. */

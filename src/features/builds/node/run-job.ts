@@ -97,6 +97,7 @@ export async function runJob(
           allowsHostNetwork,
           userNamespace: request.userNamespace,
           onlyCopies,
+          repository: job.name,
           hasLowPriority: request.hasLowPriority === true,
         },
         async resolveImage(name, wanted, signal) {
