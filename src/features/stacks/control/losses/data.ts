@@ -165,7 +165,7 @@ export function* findUnsentData(
       const [volume, path] = [mount.source ?? "", paths.get(mount.source ?? "")];
       if (path === undefined || !isNewVolume(view, service, mount)) continue;
       paths.delete(volume);
-      const message = `the local data in ${path} is not sent, so ${mount.target} begins without it, in the new volume ${volume}`;
+      const message = `there is local data in ${path} that is not sent, so ${mount.target} begins without that data, in the new volume ${volume}`;
       const remedy = `to bring it along, stop the program that writes it, run "docker volume create --label shoal.volume=follow ${volume}" on a node, and copy the data into that volume`;
       losses.push(createLoss("data", service.spec.name, `local:${volume}`, message, remedy));
     }

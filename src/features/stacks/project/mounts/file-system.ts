@@ -22,4 +22,5 @@ export interface MountFileSystem {
    * directory is in a repository that Git cannot read, or Git is not installed.
    */
   listTracked(directory: string): ReadonlySet<string> | null;
+  isInRepository(directory: string): boolean;
 }

@@ -15,6 +15,8 @@ export interface Listing {
   readonly ignored: readonly string[];
   /** Databases, logs and uploads. */
   readonly localData: readonly string[];
+  /** A file of `localData` that would be sent if Git tracked it, and that belongs to no database. */
+  readonly untrackedFile: string | null;
   /** Also sockets and devices. */
   readonly unreadable: readonly string[];
   /** True if `localData` may have files of the project, because Git could not list them. */
@@ -74,11 +76,13 @@ export function listFolder(folder: ListedFolder, files: MountFileSystem): Listin
   const isKept = (entry: Found) =>
     !isData(entry) ||
     (entry.isDirectory && (parents.has(entry.path) || (!isDataFolder && isOutputRoot(entry))));
+  const untracked = isDataFolder || tracked === null ? undefined : sentFiles.find(isData);
   return {
     paths: found.filter(isKept).map(({ path }) => path),
     fileCount: kept.length,
     ignored,
     localData: [...localData, ...sentFiles.filter(isData).map(({ path }) => path)],
+    untrackedFile: untracked && files.isInRepository(folder.path) ? untracked.path : null,
     unreadable,
     hasGitFailed: tracked === null,
   };

@@ -260,15 +260,16 @@ export class ProjectPaths {
   }
 
   #describeLeftOut({ path }: ProjectPath, listing: Listing | null): string {
-    const describe = (paths: readonly string[] = [], reason: string) => {
-      const shown = paths.map((inside) =>
-        formatPathBytes(displayPath(this.#translation.directory, posix.join(path, inside))),
-      );
-      return paths.length === 0 ? "" : `; not sent ${reason}: ${listSome(shown)}`;
-    };
+    const show = (inside: string) =>
+      formatPathBytes(displayPath(this.#translation.directory, posix.join(path, inside)));
+    const describe = (paths: readonly string[] = [], reason: string) =>
+      paths.length === 0 ? "" : `; not sent ${reason}: ${listSome(paths.map(show))}`;
     return [
       describe(listing?.ignored, "because of .gitignore"),
       describe(listing?.localData, "because it is local data"),
+      listing?.untrackedFile
+        ? `; to send a file that belongs to the project, such as ${show(listing.untrackedFile)}, add it with "git add"`
+        : "",
       describe(listing?.unreadable, "because it cannot be read"),
     ].join("");
   }

@@ -224,6 +224,18 @@ describe("project paths that are written", () => {
     expect(translate(services, directory).warnings).toContain('"git ls-files" failed');
   });
 
+  test('"git add" is advised only where it makes a file part of what is sent', () => {
+    const directory = createProject({ "media/logo.svg": "1", "media/debug.log": "1" });
+    const run = () => translate({ web: ["./media:/media"] }, directory);
+    expect(run().warnings).toContain('such as ./media/logo.svg, add it with "git add"');
+    execFileSync("git", ["add", "media/logo.svg"], { cwd: directory });
+    expect(run().sent).toEqual({ "shop_files.media": ["logo.svg"] });
+    expect(run().text).not.toContain("git add");
+    rmSync(join(directory, ".git"), { recursive: true });
+    expect(run().warnings).toContain("./media/logo.svg");
+    expect(run().warnings).not.toContain("git add");
+  });
+
   test.each([
     ["dist", { "dist/index.html": "1" }, true],
     ["dist", { "dist/assets/a.js": "1", "dist/search.sqlite": "1" }, true],

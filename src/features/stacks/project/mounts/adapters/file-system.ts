@@ -45,6 +45,7 @@ export const mountFileSystem: MountFileSystem = {
         fs.closeSync(fd);
       }
     }),
+  isInRepository,
   listTracked(directory) {
     if (!isInRepository(directory)) return new Set();
     // The translation of a project is synchronous, so it cannot await `execute`.
