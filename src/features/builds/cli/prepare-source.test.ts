@@ -31,7 +31,10 @@ const digestOf = async (project: TestProject) =>
 test.each([
   ["COPY a /", "", "a a/1.js a/2.txt"],
   ["COPY a/*.js top /", "", "a a/1.js top"],
-  ["COPY --parents **/3.js /", "a\n.*\nD*", "b b/c b/c/3.js top"],
+  ["COPY --parents **/3.js /", "", "b b/c b/c/3.js"],
+  ["COPY --parents **/*.js b/** /", "a/1*", "b b/c b/c/3.js"],
+  ["COPY --parents */1.js /", "", "a a/1.js"],
+  ["COPY --parents **.txt /", "**.js\n.*\nD*", "a a/2.txt b b/c top"],
   ["RUN --mount=source=b,target=/b true", "", "b b/c b/c/3.js"],
   ["COPY . /", "*\n!b/c/*.js\n!top", "b b/c b/c/3.js top"],
   ["COPY . /", "*\n!**/*.txt", "a a/2.txt"],

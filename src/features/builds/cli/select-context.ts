@@ -29,6 +29,7 @@ class Selection {
   /** The segments of each `!` rule. */
   readonly #exceptions: readonly (readonly string[])[];
   readonly #completeDirectories = new Set<string>();
+  readonly #searches = new Set<string>();
 
   constructor(files: FileCollector, ignoreText: string) {
     this.#files = files;
@@ -42,13 +43,18 @@ class Selection {
   /** Adds what `segments` match below `directory`. A link is resolved as if the context were the root. */
   async follow(directory: string, segments: readonly string[], links: number): Promise<void> {
     const [segment, ...rest] = segments;
-    if (segment === undefined || segment === "**") return await this.#addTree(directory);
-    const names = isPathPattern(segment)
+    if (segment === undefined || segments.every((one) => one === "**"))
+      return await this.#addTree(directory);
+    if (segment === "**") return await this.#followAtAnyDepth(directory, rest, links);
+    const isPattern = isPathPattern(segment);
+    const names = isPattern
       ? this.#files.readDirectory(directory).filter((name) => matchesName(segment, name))
       : [segment];
     for (const name of names) {
       const path = posix.join(directory, name);
-      const stats = await this.#visit(path);
+      const stats = await this.#find(path);
+      // What a wildcard only passes through must not change the source.
+      if (!isPattern || rest.length === 0 || stats?.isSymbolicLink()) this.#add(path, stats);
       if (stats?.isDirectory()) await this.follow(path, rest, links);
       if (!stats?.isSymbolicLink() || links >= linksMax) continue;
       const target = posix.resolve("/", directory, this.#files.readLink(path));
@@ -57,25 +63,45 @@ class Selection {
     }
   }
 
+  async #followAtAnyDepth(
+    directory: string,
+    segments: readonly string[],
+    links: number,
+  ): Promise<void> {
+    const search = JSON.stringify([directory, segments]);
+    if (this.#searches.has(search)) return;
+    this.#searches.add(search);
+    await this.follow(directory, segments, links);
+    for (const name of this.#files.readDirectory(directory)) {
+      const path = posix.join(directory, name);
+      if ((await this.#find(path))?.isDirectory())
+        await this.#followAtAnyDepth(path, segments, links);
+    }
+  }
+
   async #addTree(directory: string): Promise<void> {
     if (this.#completeDirectories.has(directory)) return;
     this.#completeDirectories.add(directory);
     for (const name of this.#files.readDirectory(directory)) {
       const path = posix.join(directory, name);
-      if ((await this.#visit(path))?.isDirectory()) await this.#addTree(path);
+      const stats = await this.#find(path);
+      this.#add(path, stats);
+      if (stats?.isDirectory()) await this.#addTree(path);
     }
   }
 
-  /** Adds the path unless it is ignored. Returns null if nothing at or below it can be selected. */
-  async #visit(path: string): Promise<Stats | null> {
+  #add(path: string, stats: Stats | null): void {
+    if (stats !== null && !this.#isIgnored(path)) this.#files.add(path, stats);
+  }
+
+  /** Returns null if nothing at or below the path can be selected. */
+  async #find(path: string): Promise<Stats | null> {
     const files = this.#files;
     if (files.slices.isExpired()) await files.slices.next();
     const isIgnored = this.#isIgnored(path);
     if (isIgnored && !this.#mayHaveExceptionBelow(path)) return null;
     const stats = files.stat(path);
-    if (isIgnored) return stats?.isDirectory() ? stats : null;
-    if (stats !== null) files.add(path, stats);
-    return stats;
+    return !isIgnored || stats?.isDirectory() ? stats : null;
   }
 
   #mayHaveExceptionBelow(path: string): boolean {
