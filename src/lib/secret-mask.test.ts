@@ -17,6 +17,12 @@ test.each([
   [["first line\r\n  second line\r\n}\r\n"], "> first line\n> second line\n}", "> ***\n> ***\n}"],
   [["a\nb\nc\n"], "a\nb\nc\n", "***\n"],
   [['export TOKEN="abcdefgh"\nDEBUG=true'], "+ TOKEN=abcdefgh true", "+ TOKEN=*** true"],
+  [['{"id":"app","client_secret": "abcdefgh"}'], "app abcdefgh", "app ***"],
+  [
+    ["npmAuthToken: 'abcdefgh'", "machine a login b password ijklmnop"],
+    "abcdefgh ijklmnop",
+    "*** ***",
+  ],
   [["abcd", "cdef", "abcdxy"], "abcdef abcdxy abcdx", "*** *** ***x"],
   [["pässwört🔑"], "(pässwört🔑)", "(***)"],
   [["hunter2"], "hunter hunter", "hunter hunter"],

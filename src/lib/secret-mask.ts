@@ -8,6 +8,10 @@ const valueLengthMin = 4;
 const settingLengthMin = 8;
 /** A longer value is found in pieces. This bounds the work for each character, and the text that waits. */
 const pieceLengthMax = 32;
+/** The values of `NAME=VALUE`, of YAML and of `.netrc`. */
+const settings: readonly RegExp[] = [/=(.*)/, /:\s(.*)/, /\bpassword\s+(\S+)/];
+/** A value of JSON. */
+const quotedSetting = /": ?"([^"]*)"/g;
 const tableSize: number = 1 << 22;
 const marks = { prefix: 1, piece: 2 } as const;
 
@@ -103,19 +107,19 @@ export class MaskedStream {
   }
 }
 
-/** Programs print a secret line by line, without its white space, and as the values of `NAME=VALUE`. */
+/** Programs print a secret line by line, without its white space, and as the values of its settings. */
 function* listValues(secret: string): Generator<string> {
   let hasLongLine = false;
   for (const [text] of secret.matchAll(/[^\n]+/g)) {
     const line = text.trim();
     hasLongLine ||= line.length >= valueLengthMin;
     yield line;
-    if (!line.includes("=")) continue;
-    const value = line
-      .slice(line.indexOf("=") + 1)
-      .trim()
-      .replace(/^["']|["']$/g, "");
-    if (value.length >= settingLengthMin) yield value;
+    for (const [, value = ""] of line.matchAll(quotedSetting))
+      if (value.length >= settingLengthMin) yield value;
+    for (const pattern of settings) {
+      const value = (pattern.exec(line)?.[1] ?? "").trim().replace(/^["']|["']$/g, "");
+      if (value.length >= settingLengthMin) yield value;
+    }
   }
   if (!hasLongLine) yield secret.trim();
 }
