@@ -145,6 +145,13 @@ test("the classic builder keeps a name that is not UTF-8", async () => {
   expect([code, out], err).toEqual([0, expect.stringMatching(/^ (e4|3f) 0a$/m)]);
 });
 
+test("a misspelled stage is reported with the names of the stages", async () => {
+  const { err } = await build({
+    Dockerfile: "FROM busybox AS build\nFROM busybox\nCOPY --from=biuld /a /",
+  });
+  expect(err).toContain("biuld is not a stage (build), so it is an image");
+});
+
 test("VOLUME may name a file, and an image without a command has none in inspect", async () => {
   const Dockerfile = "FROM scratch\nCOPY top.txt /f\nVOLUME /f\n";
   const { out, err } = await build({ Dockerfile, ...files }, "-q");

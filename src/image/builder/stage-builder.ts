@@ -1,7 +1,9 @@
 /** Executes the stages of one Dockerfile, and reports their steps. */
 
 import type { BuildLine, BuildRequest } from "../../backend/builds.ts";
-import { errorMessage, failure } from "../../lib/errors.ts";
+import { abbreviate } from "../../lib/abbreviate.ts";
+import { say } from "../../lib/advice.ts";
+import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
 import type { Log } from "../../lib/log.ts";
 import type { TimeSlices } from "../../lib/time-slices.ts";
 import { runsTriggers } from "../../specs/dockerfile/build-arguments.ts";
@@ -33,6 +35,8 @@ import type { BuildReport } from "./report.ts";
 import { applyConfigStep, executeInstruction } from "./steps/instruction.ts";
 import { LayerBuilder, type StepContext } from "./steps/layer-builder.ts";
 import { computeImageId, displayId } from "./steps/step-ids.ts";
+
+const stageNamesLengthMax = 200;
 
 export interface StageBuilderOptions {
   readonly request: BuildRequest;
@@ -224,7 +228,17 @@ export class StageBuilder {
         `cannot copy from stage "${from}", it needs to be defined before the current stage`,
       );
     }
-    return await inputs.getLayers(this.#expand(stage, from));
+    try {
+      return await inputs.getLayers(this.#expand(stage, from));
+    } catch (error) {
+      const names = file.stages.slice(0, stage.index).flatMap(({ name }) => name || []);
+      const isImage = /[/:]/.test(from) || inputs.hasContext(from) || names.length === 0;
+      if (isImage || !(error instanceof ShoalError)) throw error;
+      if (error.code !== "not-found" && error.code !== "unavailable") throw error;
+      const stages = abbreviate(names.join(", "), stageNamesLengthMax);
+      const message = say`${from} is not a stage (${stages}), so it is an image: ${error.advice}`;
+      throw failure(error.code, message, error);
+    }
   }
 
   #getBuilt(stage: Stage): StageState {

@@ -60,7 +60,11 @@ export async function openSecretMounts(
       const opened =
         client === null ? null : await open(client, mount, join(directory, String(index)));
       if (opened === null && mount.isRequired) {
-        throw failure("invalid", `${mount.type} ${getMountId(mount)}: not found`);
+        const remedy =
+          mount.type === "ssh"
+            ? "forward it with --ssh; the build of a project has no SSH mounts, so use a secret there"
+            : "pass it with --secret, or list it under build.secrets in a project";
+        throw failure("invalid", `${mount.type} ${getMountId(mount)}: not found; ${remedy}`);
       }
       openedMounts.push(opened ?? emptyMount);
     }
