@@ -35,6 +35,8 @@ export interface Image {
    * any.
    */
   readonly localDigests?: readonly string[];
+  /** When a user pointed each of `tags` at the image. A tag that was only fetched has no entry. */
+  readonly tagTimes?: Readonly<Record<string, number>>;
   readonly createdAt: InstantMs | null;
   readonly author: string;
   readonly comment: string;

@@ -409,7 +409,9 @@ export interface NamedImage {
    * is false or unknown.
    */
   readonly isOwn?: boolean;
-  /** True if the node has no such tag, but a copy of an image that had it on another node. */
+  /** When the image got the name. Earlier releases do not send it, and `createdAt` counts instead. */
+  readonly namedAt?: number;
+  /** True if the image is a copy of one that had the tag on another node. */
   readonly isCopy?: true;
   /** What a service with this image is pinned to. Earlier releases do not send it. */
   readonly pin?: { readonly digest: string; readonly platform: Platform };

@@ -115,6 +115,14 @@ test("a lookup without a registry prefers the newer image of another manager", a
   });
 });
 
+test("a manager's outdated tag gives way to the copy of the image that was named later", async () => {
+  behavior = 404;
+  const { options, reference } = createSwarm("built");
+  const named = async () => ({ id: "sha256:1", createdAt: 0, namedAt: 2, isOwn: true });
+  const { descriptor } = await resolveImage({ ...options, named }, reference, null, signal);
+  expect(descriptor.digest).toBe("sha256:1");
+});
+
 test.each(fromRegistry)("returns the registry's errors for an image %s", async (origin) => {
   for (behavior of [401, 403, 429, 500, 503]) await expect(resolve(origin)).rejects.toThrow();
   behavior = "silent";

@@ -20,6 +20,7 @@ import type { ImageStore } from "../../specs/image/image-store.ts";
 import { getPin, isFromRegistry, isSwarmOnlyName } from "../../specs/image/origin.ts";
 import { familiarReference, type Reference } from "../../specs/image/reference.ts";
 import type { BlobSource } from "../../specs/image/registry.ts";
+import { getNamedAt, getTagTime } from "../../specs/image/tag-meaning.ts";
 import type { NamedImage } from "../../wire/session.ts";
 
 /** The media type that is reported for an image that no registry has described. */
@@ -182,8 +183,16 @@ async function findFallback(
 ): Promise<Fallback | null> {
   const name = familiarReference(reference);
   const image = images.find(name);
+  const askManagers = () =>
+    withTimeout(clock, localLookupMs, signal, (limited) => findNamedImage(name, limited)).catch(
+      () => null,
+    );
   if (image !== null) {
     const isIndependent = reference.digest !== null || !isFromRegistry(image, reference);
+    // This node's tag is outdated if another image has got it since.
+    const last = isIndependent && reference.digest === null ? await askManagers() : null;
+    if (last?.isOwn === true && last.id !== image.id && getNamedAt(last) > getTagTime(image, name))
+      return { distribution: describeNamed(last, reference), isIndependent };
     const distribution = toDistribution(image, reference);
     const pin = isIndependent ? null : pinned(name);
     // The copy has only this node's platform, and the services know the others.
@@ -201,12 +210,8 @@ async function findFallback(
   // from a registry.
   if (images.find(pinnedImage.digest)?.id === pinnedImage.digest)
     return { distribution, isIndependent: true };
-  const found = await withTimeout(clock, localLookupMs, signal, (limitedSignal) =>
-    findNamedImage(name, limitedSignal),
-  ).catch(
-    // If the managers do not respond, assume that the image came from the registry.
-    () => null,
-  );
+  // If the managers do not respond, assume that the image came from the registry.
+  const found = await askManagers();
   if (found?.isOwn === true) return { distribution, isIndependent: true };
   // One digest for all would change some of the services.
   return pinnedImage.isAmbiguous ? null : { distribution, isIndependent: false };
@@ -233,14 +238,17 @@ export async function findLocalImage(
   const image = images.find(name);
   const isCounted = (isOwn = false) => isOwn || scope === "any";
   if (newest !== null && newest.id !== image?.id && isCounted(newest.isOwn)) {
-    const { pin, id } = newest;
-    return describePin(pin?.digest ?? reference.digest ?? id, pin ? [pin.platform] : []);
+    return describeNamed(newest, reference);
   }
   if (image !== null && isCounted(!isFromRegistry(image, reference))) {
     return toDistribution(image, reference);
   }
   const pinnedImage = scope === "any" && reference.digest === null ? pinned(name) : null;
   return pinnedImage && describePin(pinnedImage.digest, pinnedImage.platforms);
+}
+
+function describeNamed({ pin, id }: NamedImage, reference: Reference): Distribution {
+  return describePin(pin?.digest ?? reference.digest ?? id, pin ? [pin.platform] : []);
 }
 
 function toDistribution(image: Image, reference: Reference): Distribution {

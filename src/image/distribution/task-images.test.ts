@@ -253,6 +253,23 @@ test("a full disk remains the reported cause, whatever other nodes would answer"
   await expect(fetch(`mine:1@${digest}`)).rejects.toThrow("no space left on device");
 });
 
+test("replaces a local image with an older one that has got its name since", async () => {
+  const asked: string[] = [];
+  const source: BlobSource = {
+    blob: () => Promise.reject(failure("unavailable", "gone")),
+    async manifest(reference) {
+      asked.push(reference);
+      return { descriptor: { mediaType: "", digest, size: 0 }, bytes: new Uint8Array() };
+    },
+  };
+  peers = [{ digest, source }];
+  const name = `${registry.host}/moved:own`;
+  here.add(name);
+  named.set(name, { id: digest, createdAt: 1, namedAt: 3, isOwn: true });
+  await fetch(name);
+  expect(asked).toEqual([digest]);
+});
+
 test("fetches a name without a digest from a manager, and replaces a local image only with a newer one", async () => {
   const bytes = new Uint8Array();
   const asked: string[] = [];

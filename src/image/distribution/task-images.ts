@@ -22,6 +22,7 @@ import {
 } from "../../specs/image/reference.ts";
 import type { BlobSource } from "../../specs/image/registry.ts";
 import { isShortImageId } from "../../specs/image/retention.ts";
+import { getTagTime } from "../../specs/image/tag-meaning.ts";
 import type { PullOwner, TaskImages } from "../../specs/image/task-images.ts";
 import type { LoginsRequest } from "../../wire/registry-logins.ts";
 import type { NamedImage } from "../../wire/session.ts";
@@ -106,7 +107,7 @@ export function createTaskImages(options: TaskImagesOptions): TaskImages {
     // as well.
     if (peerError === null && (reference.digest !== null || isLocalOnly)) return "current";
     if (isLocalOnly && (client.isUnreachable(reference.domain) || isOfficialName(reference))) {
-      await fetchFromNodes(options, reference, localImage, report, signal);
+      await fetchFromNodes({ ...options, peers }, reference, localImage, report, signal);
       return "current";
     }
     const logins: LoginOptions = {
@@ -168,7 +169,7 @@ export function createTaskImages(options: TaskImagesOptions): TaskImages {
         log.warn(fields, "pulling the image failed; using the node's copy, which may be outdated");
         report(`pulling ${name} failed, using the node's copy: ${error.message}`);
       }
-      if (existedLocally) await fetchFromNodes(options, reference, localImage, report, signal);
+      if (existedLocally) await fetchFromNodes({ ...options, peers }, reference, localImage, report, signal);
       return isLocalOnly ? "current" : "stale";
     }
   }
@@ -272,8 +273,7 @@ async function fetchFromNodes(
   const namedImage = reference.digest === null ? await findByName(name, signal) : null;
   const pinnedDigest = reference.digest ?? namedImage?.id;
   if (pinnedDigest === undefined) return "no manager has it";
-  if (localImage !== null && (localImage.createdAt ?? 0) >= (namedImage?.createdAt ?? 0))
-    return null;
+  if (localImage !== null && !isOutdated(localImage, reference, namedImage)) return null;
   let reason = `no node has ${pinnedDigest}`;
   for await (const { digest, source } of peers(pinnedDigest, signal)) {
     try {
@@ -311,6 +311,14 @@ async function fetchFromNodes(
     }
   }
   return reason;
+}
+
+/** The time of a tag counts only among the swarm's own images. */
+function isOutdated(local: Image, reference: Reference, named: NamedImage | null): boolean {
+  if (named === null) return false;
+  if (named.namedAt === undefined || isFromRegistry(local, reference))
+    return (local.createdAt ?? 0) < (named.createdAt ?? 0);
+  return named.id !== local.id && getTagTime(local, familiarReference(reference)) < named.namedAt;
 }
 
 /**

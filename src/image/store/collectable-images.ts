@@ -134,6 +134,14 @@ export class CatalogCollection implements CollectableImages {
     });
   }
 
+  setTagTime(id: string, tag: string, time: number): Promise<void> {
+    const { names } = this.#catalog;
+    return this.#catalog.runExclusive(async () => {
+      names.setTime(tag, id, time);
+      await names.save();
+    });
+  }
+
   keep(reference: string): string | null {
     return this.#withdraw(reference)?.id ?? null;
   }

@@ -15,6 +15,7 @@ import {
   type Reference,
   withDefaultTag,
 } from "../../specs/image/reference.ts";
+import { toNameKey, toSourceTag } from "../../specs/image/retention.ts";
 import { ImageOrigins } from "./origins.ts";
 
 export class ImageNames {
@@ -22,6 +23,8 @@ export class ImageNames {
   readonly #path: string;
   /** Maps `name:tag` to an image ID. */
   #tags = new Map<string, Digest>();
+  /** When a user set each of `#tags`, on this node or on the one that a copy came from. */
+  #tagTimes = new Map<string, number>();
   /** Maps `name@sha256:…` to an image ID. */
   #digests = new Map<string, Digest>();
   /** The keys of `#digests` that no registry has confirmed. */
@@ -43,6 +46,7 @@ export class ImageNames {
     const names = checkNames(await readChecked(this.#path), this.#path);
     this.origins.load(names.origins, imageExists);
     this.#tags = new Map(names.tags.filter(([, id]) => imageExists(id)));
+    this.#tagTimes = new Map(names.tagTimes?.filter(([tag]) => this.#tags.has(tag)));
     this.#digests = new Map(names.digests.filter(([, id]) => imageExists(id)));
     const local =
       names.local ?? [...this.#digests].flatMap(([name, id]) => (looksLocal(id) ? [name] : []));
@@ -52,6 +56,7 @@ export class ImageNames {
   async save(): Promise<void> {
     await writeChecked(this.#path, {
       tags: [...this.#tags],
+      tagTimes: [...this.#tagTimes],
       digests: [...this.#digests],
       local: [...this.#localDigests],
       origins: this.origins.toJSON(),
@@ -69,8 +74,11 @@ export class ImageNames {
    * the digest did not come from a registry.
    */
   set(reference: Reference, id: Digest, digest: Digest | null, isLocal = false): void {
-    if (reference.tag !== null)
-      this.#tags.set(familiarReference({ ...reference, digest: null }), id);
+    if (reference.tag !== null) {
+      const tag = familiarReference({ ...reference, digest: null });
+      if (this.#tags.get(tag) !== id) this.#tagTimes.delete(tag);
+      this.#tags.set(tag, id);
+    }
     if (digest === null) return;
     const name = digestName(reference, digest);
     if (!isLocal) this.#localDigests.delete(name);
@@ -79,11 +87,41 @@ export class ImageNames {
   }
 
   /**
+   * Like `set`, for a change that decides what the tag means in the swarm. Its time is later than
+   * any that this node knows for the tag, even if the clock is behind.
+   */
+  assign(
+    reference: Reference,
+    id: Digest,
+    now: number,
+    digest: Digest | null = null,
+    isLocal = false,
+  ): void {
+    const time = Math.max(now, (this.findLastTime(reference) ?? -1) + 1);
+    this.set(reference, id, digest, isLocal);
+    this.setTime(familiarReference({ ...reference, digest: null }), id, time);
+  }
+
+  /** Returns the last recorded time of a tag or of its copied name, or null if there is none. */
+  findLastTime(reference: Reference): number | null {
+    const tag = familiarReference({ ...reference, digest: null });
+    const names = [tag, toSourceTag(toNameKey(tag))];
+    const times = names.flatMap((name) => this.#tagTimes.get(name) ?? []);
+    return times.length === 0 ? null : Math.max(...times);
+  }
+
+  /** Does nothing unless the tag names that image. */
+  setTime(tag: string, id: Digest, time: number): void {
+    if (this.#tags.get(tag) === id) this.#tagTimes.set(tag, time);
+  }
+
+  /**
    * Removes a name durably, or throws and keeps it. If its image is about to be deleted, a full disk
    * is no obstacle, because `open` drops the names of deleted images.
    */
   async remove(name: string, isImageDeleted: boolean): Promise<void> {
     const tag = this.#tags.get(name);
+    const time = this.#tagTimes.get(name);
     const digest = this.#digests.get(name);
     const isLocal = this.#localDigests.has(name);
     this.delete(name);
@@ -92,6 +130,7 @@ export class ImageNames {
     } catch (error) {
       if (isImageDeleted && isDiskFull(error)) return;
       if (tag !== undefined) this.#tags.set(name, tag);
+      if (time !== undefined) this.#tagTimes.set(name, time);
       if (digest !== undefined) this.#digests.set(name, digest);
       if (isLocal) this.#localDigests.add(name);
       throw error;
@@ -101,6 +140,7 @@ export class ImageNames {
   /** Removes a name from memory. Returns true if it existed. */
   delete(name: string): boolean {
     this.#localDigests.delete(name);
+    this.#tagTimes.delete(name);
     return this.#tags.delete(name) || this.#digests.delete(name);
   }
 
@@ -112,13 +152,19 @@ export class ImageNames {
       .sort();
   }
 
-  getNames(id: Digest): Pick<Image, "tags" | "digests" | "localDigests"> {
+  getNames(id: Digest): Pick<Image, "tags" | "tagTimes" | "digests" | "localDigests"> {
     const matchingNames = (names: ReadonlyMap<string, Digest>) =>
       [...names].flatMap(([name, imageId]) => (imageId === id ? [name] : [])).sort();
     const digests = matchingNames(this.#digests);
     const localDigests = digests.filter((name) => this.#localDigests.has(name));
+    const tags = matchingNames(this.#tags);
+    const times = tags.flatMap((tag) => {
+      const time = this.#tagTimes.get(tag);
+      return time === undefined ? [] : [[tag, time] as const];
+    });
     return {
-      tags: matchingNames(this.#tags),
+      tags,
+      ...(times.length > 0 && { tagTimes: Object.fromEntries(times) }),
       digests,
       ...(localDigests.length > 0 && { localDigests }),
     };
@@ -140,14 +186,16 @@ function checkNames(
 ): {
   readonly tags: readonly (readonly [string, string])[];
   readonly digests: readonly (readonly [string, string])[];
+  readonly tagTimes?: readonly (readonly [string, number])[];
   readonly local: readonly string[] | null;
   readonly origins?: unknown;
 } {
   if (value === null) return { tags: [], digests: [], local: [] };
-  const names = value as { tags?: unknown; digests?: unknown; local?: unknown; origins?: unknown };
+  const names = value as Partial<Record<"tags" | "tagTimes" | "digests" | "local" | "origins", unknown>>;
   if (!Array.isArray(names.tags) || !Array.isArray(names.digests)) {
     throw failure("internal", `reading ${path}: it is not a valid list of image names; remove it`);
   }
   const local = Array.isArray(names.local) ? names.local : null;
-  return { tags: names.tags, digests: names.digests, local, origins: names.origins };
+  const tagTimes = Array.isArray(names.tagTimes) ? names.tagTimes : [];
+  return { tags: names.tags, tagTimes, digests: names.digests, local, origins: names.origins };
 }

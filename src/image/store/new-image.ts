@@ -83,7 +83,7 @@ export async function createImage(context: CreateImageContext, spec: NewImage): 
       parent: parent?.id ?? null,
     });
     if (spec.reference !== null) {
-      catalog.names.set(spec.reference, id, null);
+      catalog.names.assign(spec.reference, id, clock.now());
       await catalog.names.save();
     }
     return id;

@@ -22,6 +22,7 @@ export async function storeCandidates(
   catalog: ImageCatalog,
   candidates: readonly ArchivedCandidate[],
   keepsRecords: boolean,
+  now: number,
 ): Promise<readonly LoadedImage[]> {
   const { content, layers, names, holds } = catalog;
   const loaded: LoadedImage[] = [];
@@ -55,7 +56,7 @@ export async function storeCandidates(
       const replaced = tags
         .map((tag) => [tag, names.lookUp(parseReference(tag)) ?? id] as const)
         .filter(([, oldId]) => oldId !== id);
-      for (const tag of tags) names.set(parseReference(tag), id, digest, true);
+      for (const tag of tags) names.assign(parseReference(tag), id, now, digest, true);
       names.origins.giveToUser(id, tags.length > 0);
       loaded.push({ id, tags, replaced });
     }

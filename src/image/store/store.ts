@@ -284,12 +284,15 @@ class DiskImageStore implements ImageStore {
         if (onUntaggedImage !== undefined) return { id: image, newer: true };
         // As in Docker, pulling by digest does not create a tag.
         const tag = reference.digest === null ? reference.tag : null;
-        catalog.names.set(
-          { ...reference, tag },
-          image,
-          isSwarmLocal && tag !== null ? null : digest,
-          isSwarmLocal,
-        );
+        const named = { ...reference, tag };
+        const pin = isSwarmLocal && tag !== null ? null : digest;
+        // A registry's image that replaces one of the swarm's own must also replace its copies.
+        const isDecision = isSwarmLocal
+          ? !isForTask
+          : previousId !== image && catalog.names.findLastTime(named) !== null;
+        if (tag !== null && isDecision)
+          catalog.names.assign(named, image, clock.now(), pin, isSwarmLocal);
+        else catalog.names.set(named, image, pin, isSwarmLocal);
         await catalog.names.save();
         return { id: image, newer: previousId !== image };
       });
@@ -365,7 +368,7 @@ class DiskImageStore implements ImageStore {
       const hasLayer = (diffId: Digest) => this.#catalog.layers.size(diffId) !== null;
       if (guard) await checkCandidates(candidates, guard, hasLayer);
       const loaded = await this.#catalog.runExclusive(() =>
-        storeCandidates(this.#catalog, candidates, guard !== undefined),
+        storeCandidates(this.#catalog, candidates, guard !== undefined, this.#options.clock.now()),
       );
       for (const { id, tags, replaced } of loaded) {
         for (const [tag, oldId] of replaced) {
@@ -504,7 +507,7 @@ class DiskImageStore implements ImageStore {
     }
     await this.#catalog.runExclusive(async () => {
       const { id } = this.#catalog.get(reference);
-      this.#catalog.names.set(parsed, id, null);
+      this.#catalog.names.assign(parsed, id, this.#options.clock.now());
       this.#catalog.names.origins.giveToUser(id, true);
       await this.#catalog.names.save();
       this.#listener({ action: "tag", imageId: id, name: familiarReference(parsed) });

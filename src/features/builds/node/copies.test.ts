@@ -63,6 +63,7 @@ async function add(store: ImageStore, name: string, year: number, isOwn = true) 
     manifest: async () => ({ descriptor, bytes: Buffer.from(text) }),
     blob: async ({ digest }) => Readable.from([blobs.get(digest)]),
   };
+  await clock.advance(1_000);
   for await (const _line of store.pull(name, source, { platform: null, signal, isOwn }));
   return { id: config.digest, manifest: descriptor.digest };
 }
@@ -73,12 +74,12 @@ async function survey(store: ImageStore, reference: string) {
 
 /** Orders `to` to copy what `from` has under the reference. */
 async function copy(from: ImageStore, to: ImageStore, reference: string): Promise<void> {
-  const { id, keys, naming } = present(await survey(from, reference), "the image");
+  const { id, ...names } = present(await survey(from, reference), "the image");
   const findPeers = async function* (digest: string) {
     yield present(await new PeerBlobs(from, clock).openLocally(digest), "the manifest");
   };
   const supply = { images: to, findPeers } as Partial<ImageSupply> as ImageSupply;
-  await storeCopy(supply, { reference, imageId: id, keys, naming, holders: [] }, signal);
+  await storeCopy(supply, { reference, imageId: id, ...names, holders: [] }, signal);
 }
 
 const lookUp = (store: ImageStore, name: string) =>
@@ -115,6 +116,42 @@ test("a copy neither replaces a node's own tag nor hides a tag that has moved to
   expect(newestImage(found)?.id).toBe(older.id);
   await copy(first, second, `web:1@${older.id}`);
   expect((await lookUp(second, "web:1")).id).toBe(older.id);
+});
+
+test.each(["pinned", "bare"])("a %s tag keeps its image when its manager is lost", async (kind) => {
+  const [lost, stale, empty] = await Promise.all([openStore(), openStore(), openStore()]);
+  const older = await add(stale, "base:22", 2019);
+  const newer = await add(lost, "base:22", 2020);
+  const reference = kind === "bare" ? "base:22" : `base:22@${newer.id}`;
+  const resolve = async (...stores: ImageStore[]) =>
+    newestImage(await Promise.all(stores.map((store) => lookUp(store, "base:22"))))?.id;
+  await copy(lost, empty, reference);
+  // The copy for an earlier revision does not take the name back.
+  await copy(stale, empty, `base:22@${older.id}`);
+  expect(await resolve(stale, empty)).toBe(newer.id);
+  await copy(lost, stale, reference);
+  expect([await resolve(stale), (await survey(stale, "base:22"))?.id]).toEqual([newer.id, newer.id]);
+  expect(stale.find("base:22")?.id).toBe(older.id);
+  // The clock has not advanced, as on a manager whose clock is behind.
+  await stale.tag(older.id, "base:22");
+  expect([await resolve(stale, empty), await resolve(lost, stale)]).toEqual([older.id, older.id]);
+});
+
+test("a pull from a registry replaces a tag's copies too", async () => {
+  const [first, second] = await Promise.all([openStore(), openStore()]);
+  await add(first, "db:15", 2022);
+  await copy(first, second, "db:15");
+  const pulled = await add(first, "db:15", 2001, false);
+  const found = await Promise.all([second, first].map((store) => lookUp(store, "db:15")));
+  expect(newestImage(found)?.id).toBe(pulled.id);
+});
+
+test("a node that has the same tag learns its time, and gets no further tag", async () => {
+  const [first, second] = await Promise.all([openStore(), openStore()]);
+  for (const store of [second, first]) await add(store, "db:15", 2020);
+  await copy(first, second, "db:15");
+  expect(await lookUp(second, "db:15")).toEqual(await lookUp(first, "db:15"));
+  expect(second.find("db:15")?.tags).toEqual(["db:15"]);
 });
 
 test("a source key never moves to an older image", async () => {

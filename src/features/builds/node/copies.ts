@@ -14,6 +14,7 @@ import {
   toNameKey,
   toSourceTag,
 } from "../../../specs/image/retention.ts";
+import { listTaggedImages } from "../../../specs/image/tag-meaning.ts";
 import type { CopyOrder, SurveyedImage } from "../../image-copies/model/image-copies.ts";
 import { fetchImage, type ImageSupply } from "./images.ts";
 
@@ -35,7 +36,7 @@ export async function surveyStore(
 /** The copy gets no tag but those of `shoal-source`, so it never replaces the tag of a user. */
 export async function storeCopy(
   supply: ImageSupply,
-  { reference: text, imageId, keys, naming, holders }: CopyOrder,
+  { reference: text, imageId, keys, naming, namedAt, holders }: CopyOrder,
   signal: AbortSignal,
 ): Promise<void> {
   const { images } = supply;
@@ -50,18 +51,27 @@ export async function storeCopy(
     const other = images.find(toSourceTag(key));
     return other === null || other.id === image.id || getTime(other) < getTime(image);
   };
-  const tag = reference && readTag(reference);
-  const takesName =
-    tag !== null &&
-    images.find(tag) === null &&
-    (naming === "tag" || (naming === "copy" && mayHave(toNameKey(tag))));
   const wanted = keys.filter(mayHave);
-  if (takesName) wanted.push(toNameKey(tag));
-  if (takesName && digest !== image.id) wanted.push(toNameKey(tag, digest));
-  if (wanted.length === 0) return;
-  await images.collection.addSourceKeys(image.id, wanted, false);
-  // No deployment follows, and a reservation would keep a low disk from freeing the image.
-  images.collection.endReservation(image.id);
+  const tag = naming === null ? null : reference && readTag(reference);
+  const time = namedAt ?? getTime(image);
+  const timedTag = tag === null ? null : chooseTimedTag(images, image, tag, time);
+  if (tag !== null && timedTag !== null && timedTag !== tag) {
+    wanted.push(toNameKey(tag));
+    if (digest !== image.id) wanted.push(toNameKey(tag, digest));
+  }
+  if (wanted.length > 0) {
+    await images.collection.addSourceKeys(image.id, wanted, false);
+    // No deployment follows, and a reservation would keep a low disk from freeing the image.
+    images.collection.endReservation(image.id);
+  }
+  if (timedTag !== null) await images.collection.setTagTime(image.id, timedTag, time);
+}
+
+/** Returns the tag that records that the image was named at `time`, or null if this node knows a later naming. */
+function chooseTimedTag(images: Images, image: Image, tag: string, time: number): string | null {
+  const [last] = listTaggedImages(images, tag);
+  if (last !== undefined && last.namedAt >= time) return null;
+  return image.tags.includes(tag) ? tag : toSourceTag(toNameKey(tag));
 }
 
 function describeImage(images: Images, text: string): SurveyedImage | null {
@@ -69,7 +79,9 @@ function describeImage(images: Images, text: string): SurveyedImage | null {
   const image = findImage(images, text, reference);
   if (image === null) return null;
   const tag = reference && readTag(reference);
-  const isCopiedName = tag !== null && image.tags.includes(toSourceTag(toNameKey(tag)));
+  const named = (tag === null ? [] : listTaggedImages(images, tag)).find(
+    (one) => one.image.id === image.id,
+  );
   const isTagged = tag !== null && image.tags.includes(tag);
   // No registry resolves an image ID.
   const isById = reference === null || reference.digest === image.id;
@@ -82,7 +94,8 @@ function describeImage(images: Images, text: string): SurveyedImage | null {
       .filter(isSourceTag)
       .map((one) => one.slice(toSourceTag("").length))
       .filter((key) => !isNameKey(key)),
-    naming: isTagged ? "tag" : isCopiedName ? "copy" : null,
+    naming: isTagged ? "tag" : named === undefined ? null : "copy",
+    ...(named !== undefined && { namedAt: named.namedAt }),
   };
 }
 
@@ -92,7 +105,7 @@ function findImage(images: Images, text: string, reference: Reference | null): I
     return /^(?:sha256:)?[0-9a-f]{12,64}$/.test(text) ? images.find(text) : null;
   const tag = readTag(reference);
   if (reference.digest !== null || tag === null) return images.find(text);
-  return images.find(tag) ?? images.find(toSourceTag(toNameKey(tag)));
+  return listTaggedImages(images, tag)[0]?.image ?? null;
 }
 
 function getTime({ createdAt }: Image): number {

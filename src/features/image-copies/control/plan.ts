@@ -8,6 +8,7 @@ import { hostedManifestId } from "../../../model/hosted-manifest.ts";
 import type { Node } from "../../../model/node.ts";
 import { conditionsOf, isAvoided } from "../../../model/node-conditions.ts";
 import { readImageReference } from "../../../specs/image/retention.ts";
+import { getNamedAt } from "../../../specs/image/tag-meaning.ts";
 import { insertRow, removeRow, updateRow } from "../../../store/actions.ts";
 import type { Action, View } from "../../../store/types.ts";
 import { listHolders, nameNode } from "../../builds/control/nodes.ts";
@@ -87,14 +88,11 @@ export function planImage(view: View, nodes: readonly Node[], facts: ImageFacts)
   );
   if (identity === null || (copies.length + silentIds.length === 0 && !isCurrent))
     return { state: "unknown", record: null, job: null };
-  // A task can start from any image that has its tag, but a copied name may be outdated.
-  const holders = copies.filter(
-    ({ image }) => image.id === identity.imageId || (isTag(reference) && image.naming === "tag"),
-  );
+  const holders = copies.filter(({ image }) => image.id === identity.imageId);
   const nodeIds = [...holders.map(({ node }) => node.id), ...silentIds].sort();
   const { imageId, keys, naming } = identity;
-  const sources = copies.filter(({ image }) => image.id === imageId).map(({ node }) => node.id);
-  const order = { reference, imageId, keys, naming, holders: sources };
+  const sources = holders.map(({ node }) => node.id);
+  const order = { ...identity, reference, holders: sources };
   const canCopy = sources.length > 0 && (naming !== null || !isTag(reference));
   const isShort = lacksCopies(holders, candidates);
   const target = canCopy ? chooseTarget(order, holders, candidates, facts, isShort) : undefined;
@@ -141,6 +139,8 @@ function rank(copies: readonly Copy[]): readonly Copy[] {
   const place = ({ image }: Copy) => ["tag", "copy", null].indexOf(image.naming);
   return (copies.some(isManager) ? copies.filter(isManager) : copies).toSorted(
     (a, b) =>
+      Number(a.image.naming === null) - Number(b.image.naming === null) ||
+      getNamedAt(b.image) - getNamedAt(a.image) ||
       place(a) - place(b) ||
       b.image.createdAt - a.image.createdAt ||
       (a.node.id < b.node.id ? -1 : 1),
@@ -160,12 +160,13 @@ function isInRegistry(view: View, reference: string, copies: readonly Copy[]): b
 function identify(
   copies: readonly Copy[],
   row: ImageCopies | undefined,
-): Pick<CopyOrder, "imageId" | "keys" | "naming"> | null {
+): Pick<CopyOrder, "imageId" | "keys" | "naming" | "namedAt"> | null {
   const [first] = rank(copies);
   if (first !== undefined && isManager(first)) {
-    const { id: imageId, naming } = first.image;
+    const { id: imageId, naming, namedAt } = first.image;
     const same = copies.filter((copy) => isManager(copy) && copy.image.id === imageId);
-    return { imageId, naming, keys: [...new Set(same.flatMap(({ image }) => image.keys))].sort() };
+    const keys = [...new Set(same.flatMap(({ image }) => image.keys))].sort();
+    return { imageId, naming, keys, ...(namedAt !== undefined && { namedAt }) };
   }
   const isRecorded =
     row !== undefined &&
@@ -187,15 +188,15 @@ function lacksCopies(holders: readonly Copy[], candidates: readonly Node[]): boo
 
 /** A node that has the image without its names comes first, because it has nothing to fetch. */
 function chooseTarget(
-  { imageId, keys, naming }: CopyOrder,
+  { keys, naming, namedAt = 0 }: CopyOrder,
   holders: readonly Copy[],
   candidates: readonly Node[],
   { isCurrent, replies, attempts }: ImageFacts,
   isShort: boolean,
 ): Node | undefined {
   const isIndexed = ({ image }: Copy) =>
-    image.id !== imageId ||
-    (keys.every((key) => image.keys.includes(key)) && (naming === null || image.naming !== null));
+    keys.every((key) => image.keys.includes(key)) &&
+    (naming === null || (image.naming !== null && getNamedAt(image) >= namedAt));
   const untried = candidates.filter(({ id }) => replies.has(id) && !attempts.has(id));
   const holds = ({ id }: Node) => holders.some(({ node }) => node.id === id);
   const indexed = holders.filter(isIndexed);

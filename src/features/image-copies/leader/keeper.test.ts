@@ -195,6 +195,15 @@ test("a tag that only a worker has is reported, until the advised load on a mana
   expect(warnAboutShortages(swarm.view())).toEqual([]);
 });
 
+test("a manager with an earlier image under a tag is no holder of that tag", async () => {
+  const swarm = new ImageSwarm("m1", "m2");
+  swarm.put("m1", "web:1", { id: toImageId(1), naming: "tag", createdAt: 1, namedAt: 20 });
+  swarm.put("m2", "web:1", { id: toImageId(2), naming: "tag", createdAt: 2, namedAt: 10 });
+  swarm.deploy("web:1");
+  await settle(swarm);
+  expect(swarm.stores.get("m2")?.get("web:1")).toMatchObject({ id: toImageId(1), namedAt: 20 });
+});
+
 test("the only manager shares an image with a worker of this release, where nodes find it", async () => {
   const swarm = await start("m1");
   swarm.addNode("w1", { featureLevel: 16 });

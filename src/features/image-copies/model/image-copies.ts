@@ -30,6 +30,8 @@ export interface SurveyedImage {
   readonly keys: readonly string[];
   /** Whether the tag of the reference names this image: as a tag, as a copied name, or not. */
   readonly naming: "tag" | "copy" | null;
+  /** When the image got the tag, if `naming` is set. */
+  readonly namedAt?: number;
 }
 
 /** Tells a node to fetch an image from others, and to index it. */
@@ -39,6 +41,8 @@ export interface CopyOrder {
   readonly keys: readonly string[];
   /** How the managers know the image under the tag of the reference. */
   readonly naming: SurveyedImage["naming"];
+  /** When the image got that tag. Without it, the time of its creation counts. */
+  readonly namedAt?: number;
   /** The IDs of nodes that have the image. */
   readonly holders: readonly string[];
 }

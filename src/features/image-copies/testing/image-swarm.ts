@@ -101,13 +101,13 @@ export class ImageSwarm {
       const images = this.#reach(node);
       return references.map((reference) => images.get(reference) ?? null);
     },
-    copy: async (node, { reference, imageId, keys, naming }) => {
+    copy: async (node, { reference, imageId, keys, naming, namedAt }) => {
       this.requests.push(`copy ${reference} ${node.id}`);
       await this.transfer;
       this.#reach(node);
       const refusal = this.refusals.get(node.id);
       if (refusal !== undefined) throw failure("unavailable", refusal);
-      this.put(node.id, reference, { id: imageId, keys, naming: naming && "copy" });
+      this.put(node.id, reference, { id: imageId, keys, naming: naming && "copy", ...(namedAt !== undefined && { namedAt }) });
     },
   };
 

@@ -8,7 +8,7 @@ import { isMeshAddress } from "../../../features/mesh/model/addresses.ts";
 import { waitForDrain } from "../../../io/cluster/drained.ts";
 import { readBytes } from "../../../io/http-client/read.ts";
 import { after, type Clock, type InstantMs } from "../../../lib/clock.ts";
-import { failure } from "../../../lib/errors.ts";
+import { failure, ShoalError } from "../../../lib/errors.ts";
 import { bracketHost, getHost } from "../../../lib/host-port.ts";
 import { type Digest, isDigest } from "../../../specs/image/content-store.ts";
 import type { ImageContents, ImageStore } from "../../../specs/image/image-store.ts";
@@ -21,6 +21,7 @@ import {
   toNameKey,
   toSourceTag,
 } from "../../../specs/image/retention.ts";
+import { listTaggedImages } from "../../../specs/image/tag-meaning.ts";
 import type { NamedImage } from "../../../wire/session.ts";
 import { computeDigest } from "./content-store.ts";
 import { manifestBytesMax } from "./peer-images.ts";
@@ -161,7 +162,9 @@ export class PeerBlobs {
     const image = await this.#images.get(name, platform);
     const reference = parseReference(name);
     const isOwn = !isFromRegistry(image, reference);
-    return { id: image.id, createdAt: image.createdAt, isOwn, pin: getPin(image, reference) };
+    const namedAt = reference.digest === null ? image.tagTimes?.[readTag(reference) ?? ""] : undefined;
+    const pin = getPin(image, reference);
+    return { id: image.id, createdAt: image.createdAt, ...(namedAt !== undefined && { namedAt }), isOwn, pin };
   }
 
   /** Reads an image of this node as another node would. Returns null if it lacks that manifest or image ID. */
@@ -185,19 +188,27 @@ export class PeerBlobs {
     return { digest: rootDigest, source };
   }
 
-  /** Finds the copy of an image that has this tag on another node, unless this node has the tag. */
+  /** Finds the copy of an image that has this tag on another node, unless this node's tag is as new. */
   async #findCopy(name: string, platform: string | null): Promise<NamedImage | null> {
     const reference = readImageReference(name);
     const tag = reference?.digest === null ? readTag(reference) : null;
-    if (reference === null || tag === null || this.#images.find(tag) !== null) return null;
-    if (this.#images.find(toSourceTag(toNameKey(tag))) === null) return null;
-    const image = await this.#images.get(toSourceTag(toNameKey(tag)), platform);
+    if (reference === null || tag === null) return null;
+    const [last] = listTaggedImages(this.#images, tag);
+    if (last?.isCopy !== true) return null;
+    const { image, namedAt } = last;
+    try {
+      await this.#images.get(image.id, platform);
+    } catch (error) {
+      // This node's own tag may name an image for the platform.
+      if (error instanceof ShoalError && error.code === "not-found") return null;
+      throw error;
+    }
     // A transfer adds a digest of its own, and a deployment with another pin would replace tasks.
     const digest = image.digests
       .map((one) => one.slice(one.indexOf("@") + 1))
       .find((one) => image.tags.includes(toSourceTag(toNameKey(tag, one))));
     const pin = { ...getPin(image, reference), digest: digest ?? image.id };
-    return { id: image.id, createdAt: image.createdAt, isOwn: true, isCopy: true, pin };
+    return { id: image.id, createdAt: image.createdAt, namedAt, isOwn: true, isCopy: true, pin };
   }
 
   #recordRecipient(digest: Digest, address: string, size: number): void {

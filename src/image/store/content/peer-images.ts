@@ -12,6 +12,7 @@ import { failure, ShoalError } from "../../../lib/errors.ts";
 import { type Digest, isDigest } from "../../../specs/image/content-store.ts";
 import { manifestKind, parseOciManifest } from "../../../specs/image/manifest.ts";
 import type { BlobSource, Descriptor } from "../../../specs/image/registry.ts";
+import { getNamedAt } from "../../../specs/image/tag-meaning.ts";
 import type { NamedImage } from "../../../wire/session.ts";
 import { computeDigest } from "./content-store.ts";
 import { SourceBusy } from "./retry-transfer.ts";
@@ -107,10 +108,11 @@ export async function findImageByName(
   return newestImage(await Promise.all(options.addresses().map(queryNode)));
 }
 
-/** Returns the most recently created image, or null if there is none. A copied name comes last. */
+/** Returns the image that got the name last, or null if there is none. */
 export function newestImage(images: readonly (NamedImage | null)[]): NamedImage | null {
   const matches = images.filter((image) => image !== null);
   const compare = (a: NamedImage, b: NamedImage) =>
+    getNamedAt(b) - getNamedAt(a) ||
     Number(a.isCopy ?? false) - Number(b.isCopy ?? false) ||
     (b.createdAt ?? 0) - (a.createdAt ?? 0);
   return matches.sort(compare)[0] ?? null;
