@@ -102,9 +102,9 @@ export async function openBuilds(options: BuildsOptions): Promise<NodeBuilds> {
         makeRoom: (bytes) => housekeeping.makeRoom(bytes),
         watchRemovals: (listener) => housekeeping.watchRemovals(listener),
         needsRelay: (error) => needsRelay(swarm(), error),
-        findPeers: (imageId, nodeIds, signal, onRefused) =>
+        findPeers: (imageId, nodeIds, signal, onRefused, copy) =>
           findPeers(
-            { ...managers, addresses: () => listAddresses(nodeIds), onRefused },
+            { ...managers, addresses: () => listAddresses(nodeIds), onRefused, copy },
             imageId,
             signal,
           ),

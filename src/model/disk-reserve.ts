@@ -9,6 +9,15 @@ export function spaceAboveReserve({ sizeBytes, availableBytes }: DiskSpace): num
   return availableBytes - diskThresholds(sizeBytes).fullUntil;
 }
 
+/** The second copy of an image that a service needs, or that only earlier revisions need. */
+export type CopyKind = "current" | "earlier";
+
+/** Returns the space that the sender of a copy can use. One for an earlier revision must not make the disk low. */
+export function spaceForCopy(space: DiskSpace, copy: CopyKind | undefined): number {
+  if (copy !== "earlier") return spaceAboveReserve(space);
+  return space.availableBytes - diskThresholds(space.sizeBytes).lowUntil;
+}
+
 /** Something does not fit above the reserve, even after garbage collection. */
 export class NoRoom extends ShoalError {
   constructor(message: Message) {

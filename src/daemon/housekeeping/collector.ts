@@ -9,7 +9,7 @@ import {
   diskLevel,
   diskThresholds,
 } from "../../model/disk-level.ts";
-import { spaceAboveReserve } from "../../model/disk-reserve.ts";
+import { type CopyKind, spaceForCopy } from "../../model/disk-reserve.ts";
 import type { Garbage, GarbageReport } from "../../model/garbage.ts";
 import type { GarbageScope, GarbageSource, Shortage } from "./garbage-source.ts";
 
@@ -87,11 +87,17 @@ export class GarbageCollector {
     return this.#queuedCheck;
   }
 
-  /** Removes images and build cache until `bytes` fit above the disk's reserve. It never rejects. */
-  async makeRoom(bytes: number): Promise<void> {
-    const readMissingBytes = async () => bytes - spaceAboveReserve(await this.#options.readSpace());
+  /**
+   * Removes images and build cache until `bytes` fit above the disk's reserve. For a copy, old
+   * revisions keep their images. It never rejects.
+   */
+  async makeRoom(bytes: number, copy?: CopyKind): Promise<void> {
+    const readMissingBytes = async () =>
+      bytes - spaceForCopy(await this.#options.readSpace(), copy);
     const isDone = async () => (await readMissingBytes()) <= 0;
-    const shortage = { readWorthwhileBytes: readMissingBytes };
+    const shortage = {
+      readWorthwhileBytes: copy === undefined ? readMissingBytes : async () => Infinity,
+    };
     const round = { scope: "images", cause: "an image did not fit", isDone, shortage } as const;
     try {
       if (!this.#options.isEnabled || (await isDone())) return;

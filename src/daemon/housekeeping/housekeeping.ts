@@ -11,6 +11,7 @@ import { isDiskFull } from "../../lib/system-errors.ts";
 import type { Manager } from "../../manager/manager.ts";
 import type { SwarmNode } from "../../membership/swarm-node.ts";
 import type { DiskSpace } from "../../model/disk-level.ts";
+import type { CopyKind } from "../../model/disk-reserve.ts";
 import type { DiskUsage } from "../../model/disk-usage.ts";
 import type { Garbage, GarbageReport } from "../../model/garbage.ts";
 import { listImages } from "../../model/image-mounts.ts";
@@ -111,7 +112,7 @@ export class Housekeeping {
   start(): void {
     const { collection } = this.#options.nodeEngine.images;
     collection.onImageStored(() => void this.#collector.check());
-    collection.onRoomNeeded((bytes) => this.makeRoom(bytes));
+    collection.onRoomNeeded((bytes, copy) => this.makeRoom(bytes, copy));
     this.#collector.start();
     this.layers.start();
   }
@@ -122,8 +123,8 @@ export class Housekeeping {
   }
 
   /** Collects garbage until `bytes` fit above the reserve, if it can. Returns the space that is left. */
-  async makeRoom(bytes: number): Promise<DiskSpace> {
-    await this.#waitAtMost(waitForRoomMsMax, this.#collector.makeRoom(bytes));
+  async makeRoom(bytes: number, copy?: CopyKind): Promise<DiskSpace> {
+    await this.#waitAtMost(waitForRoomMsMax, this.#collector.makeRoom(bytes, copy));
     return await readScarcerSpace(this.#options.config.dataRoot);
   }
 

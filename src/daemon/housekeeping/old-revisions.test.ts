@@ -1,7 +1,7 @@
 /** Verifies which revisions give up their images on a node that is short of space, and what follows. */
 import { expect, test } from "vitest";
-import { defineStack, noOptions } from "../../features/stacks/backend/testing/stack-fixture.ts";
 import { ReleaseFixture } from "../../features/stacks/backend/testing/release-fixture.ts";
+import { defineStack, noOptions } from "../../features/stacks/backend/testing/stack-fixture.ts";
 import { giveUpImages, listOldImages } from "../../features/stacks/control/old-revisions.ts";
 import { findImageNeeds } from "../../image/collection/image-needs.ts";
 import { silentLog } from "../../lib/log.ts";
@@ -158,11 +158,13 @@ test("an image stays if it is a user's or in use, or if its removal would free n
   expect(lost.map(({ Revision }) => Revision)).toEqual([4]);
 });
 
-test("nothing is given up in vain, or by a prune", async () => {
+test("nothing is given up in vain, for a second copy, or by a prune", async () => {
   const { node, images, put, collector, runShort } = await setUp();
   await collector.prune(false);
   node.freeBytes = 200 * megabyte;
   await collector.makeRoom(230 * megabyte);
+  for (const copy of ["current", "earlier"] as const)
+    await collector.makeRoom(150 * megabyte, copy);
   expect(images.size).toBe(5);
   await collector.makeRoom(150 * megabyte);
   expect(images.size).toBe(4);

@@ -169,7 +169,8 @@ export function createTaskImages(options: TaskImagesOptions): TaskImages {
         log.warn(fields, "pulling the image failed; using the node's copy, which may be outdated");
         report(`pulling ${name} failed, using the node's copy: ${error.message}`);
       }
-      if (existedLocally) await fetchFromNodes({ ...options, peers }, reference, localImage, report, signal);
+      if (existedLocally)
+        await fetchFromNodes({ ...options, peers }, reference, localImage, report, signal);
       return isLocalOnly ? "current" : "stale";
     }
   }

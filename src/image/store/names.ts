@@ -191,7 +191,9 @@ function checkNames(
   readonly origins?: unknown;
 } {
   if (value === null) return { tags: [], digests: [], local: [] };
-  const names = value as Partial<Record<"tags" | "tagTimes" | "digests" | "local" | "origins", unknown>>;
+  const names = value as Partial<
+    Record<"tags" | "tagTimes" | "digests" | "local" | "origins", unknown>
+  >;
   if (!Array.isArray(names.tags) || !Array.isArray(names.digests)) {
     throw failure("internal", `reading ${path}: it is not a valid list of image names; remove it`);
   }

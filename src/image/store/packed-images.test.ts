@@ -44,7 +44,8 @@ function openStore(): Promise<ImageStore> {
       await writeFile(join(destination, "file"), tar.subarray(512, 517));
       return { diffId, bytes: tar.byteLength, fileBytes: 5 };
     },
-    pack: () => Promise.reject(new Error("every layer has a blob")),
+    pack: async (layer) =>
+      Readable.from([await toTar(await readFile(join(layer, "file"), "utf8"))]),
     clock,
     log: silentLog,
     machine: "x86_64",
@@ -129,6 +130,28 @@ test("a copy is refused in the reserve and leaves nothing, but a task gets its i
   expect(await listBlobs()).toEqual([]);
   await pull("first", { isCopy: false });
   expect(requests).toEqual([10_240, 20_480]);
+});
+
+/** Makes an image as a build on the swarm does: its layer exists only unpacked. */
+async function build(content: string): Promise<string> {
+  const { id } = await pull(content, { isCopy: false });
+  await rm(store.blobs.path(computeDigest(await toTar(content))));
+  store = await openStore();
+  return id;
+}
+
+test("the copy for an earlier revision waits for room, and then takes no more space than before", async () => {
+  const id = await build("first");
+  const sizeBytes = 1e9;
+  let availableBytes = diskThresholds(sizeBytes).lowUntil + 10_000;
+  store.collection.onRoomNeeded(async () => ({ sizeBytes, availableBytes }));
+  const archive = () => store.contents(id, () => {}, "earlier");
+  await expect(archive()).rejects.toThrow("with a low disk");
+  expect(await listLayers()).toHaveLength(1);
+  availableBytes += 10_000;
+  (await archive()).release();
+  expect(await listLayers()).toEqual([]);
+  expect(String(await store.readFile(await store.get(id), "/file"))).toBe("first");
 });
 
 test("only layers that no running container and no user needs are packed again", async () => {

@@ -10,7 +10,8 @@ import { listManagedEntries } from "../../io/files/own-files.ts";
 import { removeRecursively, removeTree } from "../../io/files/remove-tree.ts";
 import { systemRandom } from "../../io/host/system-random.ts";
 import { errorMessage, failure, ShoalError } from "../../lib/errors.ts";
-import { NoRoom } from "../../model/disk-reserve.ts";
+import { SerialQueue } from "../../lib/serial-queue.ts";
+import { type CopyKind, NoRoom } from "../../model/disk-reserve.ts";
 import type { Image, ImageStep, ImageUsage } from "../../model/image.ts";
 import type { PushedTag } from "../../model/registry.ts";
 import { applyChanges } from "../../specs/image/changes.ts";
@@ -113,6 +114,8 @@ class DiskImageStore implements ImageStore {
    * means that the file does not exist.
    */
   readonly #fileCache = new Map<string, Promise<Uint8Array | null>>();
+  /** The archives for earlier revisions are made one by one, so that each sees the space that is left. */
+  readonly #earlierCopies = new SerialQueue();
   #listener: (event: ImageEvent) => void = () => {};
   #pruning = false;
 
@@ -190,14 +193,41 @@ class DiskImageStore implements ImageStore {
     return computeHistory(image, bytes, lineage);
   }
 
-  async contents(reference: string, onRemoved?: () => void): Promise<ImageContents> {
+  async contents(
+    reference: string,
+    onRemoved?: () => void,
+    copy?: CopyKind,
+  ): Promise<ImageContents> {
+    const load = () => this.#loadContents(reference, onRemoved, copy);
+    if (copy !== "earlier") return await load();
+    return await this.#earlierCopies.run(async () => {
+      const contents = await load();
+      await this.#removeArchivedLayers(contents).catch((error: unknown) => {
+        this.#options.log.warn({ error: errorMessage(error) }, "removing unpacked layers failed");
+      });
+      return contents;
+    });
+  }
+
+  /** Removes the idle layers that these archives can restore, so that the image takes its space only once. */
+  async #removeArchivedLayers({ layers }: ImageContents): Promise<void> {
+    const archived = new Set(layers.map(({ blob }) => blob.digest));
+    for (const { diffId } of this.collection.listIdleLayers())
+      if (archived.has(diffId)) await this.collection.removeIdleLayer(diffId);
+  }
+
+  async #loadContents(
+    reference: string,
+    onRemoved?: () => void,
+    copy?: CopyKind,
+  ): Promise<ImageContents> {
     const { content, holds } = this.#catalog;
     const { id } = this.#catalog.get(reference);
     const hold = holds.begin();
     const directory = this.#temporaryPath();
     try {
       hold.add(id);
-      await makeRoomForArchives(this.#catalog, id);
+      await makeRoomForArchives(this.#catalog, id, copy);
       const record = await ensureLayerBlobs(this.#catalog, this.#options.pack, id, hold, directory);
       await this.#catalog.keepArchives(record);
       const contents = await loadImageContents(content, record, () => this.#release(hold));

@@ -1,6 +1,8 @@
 /** The interface of the image store for garbage collection. */
+
 import type { InstantMs } from "../../lib/clock.ts";
 import type { DiskSpace } from "../../model/disk-level.ts";
+import type { CopyKind } from "../../model/disk-reserve.ts";
 
 /**
  * Why an image may be Shoal's to remove. An image without an origin belongs to the user.
@@ -36,9 +38,9 @@ export interface IdleLayer {
 
 /**
  * Collects garbage until `bytes` fit above the disk's reserve, or nothing is left to remove. Returns
- * the space that the disk has then, or null if it is unknown.
+ * the space that the disk has then, or null if it is unknown. For a copy, no revision gives up its images.
  */
-export type MakeRoom = (bytes: number) => Promise<DiskSpace | null>;
+export type MakeRoom = (bytes: number, copy?: CopyKind) => Promise<DiskSpace | null>;
 
 /** One round of garbage collection. It can remove only the images that existed when it began. */
 export interface ImageRound {

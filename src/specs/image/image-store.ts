@@ -1,6 +1,7 @@
 /** The interface of a node's image store, used by the engine and the Engine API. */
 
 import type { ArchiveGuard, LoadOptions } from "../../backend/images.ts";
+import type { CopyKind } from "../../model/disk-reserve.ts";
 import type { Image, ImageConfig, ImageStep, ImageUsage } from "../../model/image.ts";
 import type { PushedTag } from "../../model/registry.ts";
 import type { CollectableImages } from "./collectable-images.ts";
@@ -239,9 +240,10 @@ export interface ImageStore {
   /**
    * Returns the blobs of an image for a push. Layers that exist only unpacked are archived again.
    * If the new archives differ from the originals, the pushed image has a different ID. With
-   * `onRemoved`, the blobs are retained only until the image is removed, which calls it.
+   * `onRemoved`, the blobs are retained only until the image is removed, which calls it. With
+   * `copy`, they are for a second copy, which can wait if the disk has no room for them.
    */
-  contents(reference: string, onRemoved?: () => void): Promise<ImageContents>;
+  contents(reference: string, onRemoved?: () => void, copy?: CopyKind): Promise<ImageContents>;
   /** Returns true if the complete blob (a layer archive, configuration or manifest) is stored. */
   holds(digest: Digest): boolean;
   /**

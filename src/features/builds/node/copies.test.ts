@@ -130,7 +130,10 @@ test.each(["pinned", "bare"])("a %s tag keeps its image when its manager is lost
   await copy(stale, empty, `base:22@${older.id}`);
   expect(await resolve(stale, empty)).toBe(newer.id);
   await copy(lost, stale, reference);
-  expect([await resolve(stale), (await survey(stale, "base:22"))?.id]).toEqual([newer.id, newer.id]);
+  expect([await resolve(stale), (await survey(stale, "base:22"))?.id]).toEqual([
+    newer.id,
+    newer.id,
+  ]);
   expect(stale.find("base:22")?.id).toBe(older.id);
   // The clock has not advanced, as on a manager whose clock is behind.
   await stale.tag(older.id, "base:22");

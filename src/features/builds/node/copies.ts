@@ -36,7 +36,7 @@ export async function surveyStore(
 /** The copy gets no tag but those of `shoal-source`, so it never replaces the tag of a user. */
 export async function storeCopy(
   supply: ImageSupply,
-  { reference: text, imageId, keys, naming, namedAt, holders }: CopyOrder,
+  { reference: text, imageId, keys, naming, namedAt, holders, kind }: CopyOrder,
   signal: AbortSignal,
 ): Promise<void> {
   const { images } = supply;
@@ -44,7 +44,7 @@ export async function storeCopy(
   const name = reference === null ? sourceRepository : familiarName(reference);
   const digest = reference?.digest ?? imageId;
   if (images.collection.keep(`${name}@${digest}`) === null)
-    await fetchImage(supply, { name, imageId: digest, holders }, signal);
+    await fetchImage(supply, { name, imageId: digest, holders }, signal, kind);
   const image = await images.get(`${name}@${digest}`);
   // A lookup takes the newest image of a key, so a key never moves to an older one.
   const mayHave = (key: string) => {

@@ -6,7 +6,7 @@ import { Repository } from "../../../image/registry-client/repository.ts";
 import { isDiskFull } from "../../../io/files/disk-full.ts";
 import { say } from "../../../lib/advice.ts";
 import { errorMessage, failure, ShoalError } from "../../../lib/errors.ts";
-import { NoRoom } from "../../../model/disk-reserve.ts";
+import { type CopyKind, NoRoom } from "../../../model/disk-reserve.ts";
 import { readRegistryAuth } from "../../../model/registry-auth.ts";
 import type { RegistryLoginSpec } from "../../../model/registry-login.ts";
 import { platformProblem } from "../../../specs/image/config.ts";
@@ -32,6 +32,7 @@ export interface ImageSupply {
     nodeIds: readonly string[],
     signal: AbortSignal,
     onRefused?: (error: ShoalError) => void,
+    copy?: CopyKind,
   ): AsyncIterable<{ readonly digest: string; readonly source: BlobSource }>;
   /** Returns true if the error of a pull shows that this node has no route to the registry. */
   needsRelay(error: unknown): boolean;
@@ -52,6 +53,7 @@ export async function fetchImage(
   { images, findPeers }: ImageSupply,
   image: { readonly name: string; readonly imageId: string; readonly holders: readonly string[] },
   signal: AbortSignal,
+  copy?: CopyKind,
 ): Promise<void> {
   const { name, imageId, holders } = image;
   if (images.collection.keep(imageId) === imageId) return;
@@ -59,7 +61,7 @@ export async function fetchImage(
   const onRefused = ({ message }: ShoalError) => {
     reason = message;
   };
-  for await (const { digest, source } of findPeers(imageId, holders, signal, onRefused)) {
+  for await (const { digest, source } of findPeers(imageId, holders, signal, onRefused, copy)) {
     try {
       const options = { platform: null, signal, isOwn: true, isForTask: true, isCopy: true };
       for await (const _line of images.pull(`${name}@${digest}`, source, options));

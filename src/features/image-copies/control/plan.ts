@@ -92,7 +92,8 @@ export function planImage(view: View, nodes: readonly Node[], facts: ImageFacts)
   const nodeIds = [...holders.map(({ node }) => node.id), ...silentIds].sort();
   const { imageId, keys, naming } = identity;
   const sources = holders.map(({ node }) => node.id);
-  const order = { ...identity, reference, holders: sources };
+  const kind = isCurrent ? "current" : "earlier";
+  const order: CopyOrder = { ...identity, reference, kind, holders: sources };
   const canCopy = sources.length > 0 && (naming !== null || !isTag(reference));
   const isShort = lacksCopies(holders, candidates);
   const target = canCopy ? chooseTarget(order, holders, candidates, facts, isShort) : undefined;

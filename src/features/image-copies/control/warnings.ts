@@ -13,10 +13,21 @@ const sentencesMax = 3;
 
 export const shortageAdvice: Message = say`The swarm keeps trying to make a second copy. Start the nodes that are down, and check their disks with ${command("node df")}. If no manager has an image, load it on one, or deploy its project again.`;
 
+const copyingNote =
+  "The swarm is making the second copies. Keep that node running until it has finished.";
+
+/** Returns true if nothing is known that prevents the copies. */
+function isCopying(view: View, shortages: readonly ImageShortage[]): boolean {
+  return (
+    shortages.every(({ row, nodeId }) => nodeId !== null && row.problem === null) &&
+    [...view.table("nodes").all()].every(({ state }) => state !== "down")
+  );
+}
+
 export function warnAboutShortages(view: View): readonly string[] {
   const shortages = listImageShortages(view);
   if (shortages.length === 0) return [];
-  const advice = getText(shortageAdvice);
+  const advice = isCopying(view, shortages) ? copyingNote : getText(shortageAdvice);
   return [`WARNING: ${describeShortages(view, shortages)}.\n         ${advice}`];
 }
 

@@ -74,6 +74,7 @@ test("a single server raises nothing, and its image is copied with its keys when
       "Only node m1 has these images of services, which no registry has: web@sha256:111111111111.",
     ),
   ]);
+  expect(warnAboutShortages(swarm.view())[0]).toContain("is making the second copies");
   expect(simulate(swarm, "m1")).toMatchObject([
     { toNodeId: null, reason: "its image web is only on m1, and in no registry" },
   ]);
@@ -117,6 +118,7 @@ test("a node that refuses is passed over, and if all do, the swarm says why and 
   await settle(swarm, 3_600_000);
   expect(swarm.listCopies().slice(0, 2)).toEqual([`copy ${one} m2`, `copy ${one} m3`]);
   expect(swarm.listCopies().length).toBeLessThan(40);
+  expect(warnAboutShortages(swarm.view())[0]).toContain("check their disks");
   const [trouble] = listTroubles(swarm);
   expect(trouble).toMatchObject({ rule: "SwarmImageCopyMissing", graceMs: 600_000 });
   expect(trouble && describeTrouble(trouble).cause).toContain(

@@ -1,4 +1,5 @@
 /** The record of where an image is that no registry can give back, and what nodes say about it. */
+import type { CopyKind } from "../../../model/disk-reserve.ts";
 import type { Stored } from "../../../model/stored.ts";
 
 /** The number of nodes that keep each such image. */
@@ -43,6 +44,7 @@ export interface CopyOrder {
   readonly naming: SurveyedImage["naming"];
   /** When the image got that tag. Without it, the time of its creation counts. */
   readonly namedAt?: number;
+  readonly kind?: CopyKind;
   /** The IDs of nodes that have the image. */
   readonly holders: readonly string[];
 }

@@ -107,7 +107,12 @@ export class ImageSwarm {
       this.#reach(node);
       const refusal = this.refusals.get(node.id);
       if (refusal !== undefined) throw failure("unavailable", refusal);
-      this.put(node.id, reference, { id: imageId, keys, naming: naming && "copy", ...(namedAt !== undefined && { namedAt }) });
+      this.put(node.id, reference, {
+        id: imageId,
+        keys,
+        naming: naming && "copy",
+        ...(namedAt !== undefined && { namedAt }),
+      });
     },
   };
 

@@ -10,6 +10,7 @@ import { readBytes } from "../../../io/http-client/read.ts";
 import { after, type Clock, type InstantMs } from "../../../lib/clock.ts";
 import { failure, ShoalError } from "../../../lib/errors.ts";
 import { bracketHost, getHost } from "../../../lib/host-port.ts";
+import type { CopyKind } from "../../../model/disk-reserve.ts";
 import { type Digest, isDigest } from "../../../specs/image/content-store.ts";
 import type { ImageContents, ImageStore } from "../../../specs/image/image-store.ts";
 import { getPin, isFromRegistry } from "../../../specs/image/origin.ts";
@@ -86,6 +87,7 @@ export class PeerBlobs {
    * parameters are:
    * - `offset`: the first byte to send.
    * - `manifest`: send the manifest of the image that the digest identifies.
+   * - `copy`: that manifest is for a second copy of this `CopyKind`.
    * - `name`: look up a local image by name instead.
    * - `refer`: the client accepts a list of other holders, which spreads the load.
    * - `mesh`: the client's `host:port` in the mesh, which referrals name instead of its source.
@@ -112,7 +114,9 @@ export class PeerBlobs {
       );
     }
     if (query.has("manifest") && this.#images.find(digest)?.id === digest) {
-      response.writeHead(200).end(await this.#loadManifest(digest));
+      const copy = (["current", "earlier"] as const).find((kind) => kind === query.get("copy"));
+      const manifest = await this.#loadManifest(digest, copy);
+      response.writeHead(200).end(manifest);
       return;
     }
     if (!this.#images.holds(digest)) {
@@ -162,9 +166,16 @@ export class PeerBlobs {
     const image = await this.#images.get(name, platform);
     const reference = parseReference(name);
     const isOwn = !isFromRegistry(image, reference);
-    const namedAt = reference.digest === null ? image.tagTimes?.[readTag(reference) ?? ""] : undefined;
+    const namedAt =
+      reference.digest === null ? image.tagTimes?.[readTag(reference) ?? ""] : undefined;
     const pin = getPin(image, reference);
-    return { id: image.id, createdAt: image.createdAt, ...(namedAt !== undefined && { namedAt }), isOwn, pin };
+    return {
+      id: image.id,
+      createdAt: image.createdAt,
+      ...(namedAt !== undefined && { namedAt }),
+      isOwn,
+      pin,
+    };
   }
 
   /** Reads an image of this node as another node would. Returns null if it lacks that manifest or image ID. */
@@ -226,11 +237,11 @@ export class PeerBlobs {
   }
 
   /** Returns the image's original manifest, or a generated one that is identical on every node. */
-  async #loadManifest(id: Digest): Promise<Uint8Array> {
+  async #loadManifest(id: Digest, copy?: CopyKind): Promise<Uint8Array> {
     let contents = this.#contents.get(id);
     if (contents === undefined) {
       const evict = () => this.#contents.get(id) === contents && this.#contents.delete(id);
-      contents = this.#images.contents(id, evict);
+      contents = this.#images.contents(id, evict, copy);
       this.#contents.set(id, contents);
       contents.then(
         ({ release }) =>

@@ -9,6 +9,7 @@ import { readBytes } from "../../../io/http-client/read.ts";
 import { abortable } from "../../../lib/abortable.ts";
 import { after, type Clock } from "../../../lib/clock.ts";
 import { failure, ShoalError } from "../../../lib/errors.ts";
+import type { CopyKind } from "../../../model/disk-reserve.ts";
 import { type Digest, isDigest } from "../../../specs/image/content-store.ts";
 import { manifestKind, parseOciManifest } from "../../../specs/image/manifest.ts";
 import type { BlobSource, Descriptor } from "../../../specs/image/registry.ts";
@@ -48,6 +49,8 @@ export interface PeerOptions {
   readonly meshAddress?: () => string | null;
   /** Receives the error of a node that has the image, but cannot send it. */
   readonly onRefused?: ((error: ShoalError) => void) | undefined;
+  /** Set if the image is fetched only as a second copy. */
+  readonly copy?: CopyKind | undefined;
   readonly clock: Clock;
 }
 
@@ -155,7 +158,8 @@ class PeerSource implements BlobSource {
     signal: AbortSignal,
     acceptsImageId: boolean,
   ): Promise<Uint8Array> {
-    const query = { small: "1", ...(acceptsImageId && { manifest: "1" }) };
+    const { copy } = this.#options;
+    const query = { small: "1", ...(acceptsImageId && { manifest: "1" }), ...(copy && { copy }) };
     const response = await this.#open(digest, query, signal);
     const bytes = await readBytes(response, manifestBytesMax, `${digest} of ${this.#address}`);
     this.#manifests.set(computeDigest(bytes), bytes);

@@ -2,11 +2,12 @@
  * Recreates the archives of layers that exist only unpacked, either because they were created on
  * this node or because an early release stored them.
  */
-import { rm } from "node:fs/promises";
+import { rm, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { makeDirectories } from "../../../io/files/make-directories.ts";
+import { command, say } from "../../../lib/advice.ts";
 import { failure } from "../../../lib/errors.ts";
-import { requireRoom } from "../../../model/disk-reserve.ts";
+import { type CopyKind, NoRoom, requireRoom, spaceForCopy } from "../../../model/disk-reserve.ts";
 import { type Digest, digestHex } from "../../../specs/image/content-store.ts";
 import { parseStoredJson, requireObject } from "../../../specs/image/json.ts";
 import type { Descriptor } from "../../../specs/image/registry.ts";
@@ -44,6 +45,12 @@ export async function ensureLayerBlobs(
   const written = new Map<Digest, LayerRecord>();
   for (const { diffId, blob } of record.layers) {
     if ((blob !== null && content.has(blob.digest)) || written.has(diffId)) continue;
+    if (content.has(diffId)) {
+      // Another image with this layer has kept its archive.
+      const { size } = await stat(content.path(diffId));
+      written.set(diffId, { diffId, bytes: size, blob: uncompressedDescriptor(diffId, size) });
+      continue;
+    }
     const spool = async (omitsRoot: boolean) => {
       // The directory is created only here, so that a full or read-only disk can serve stored blobs.
       await makeDirectories(directory, 0o700);
@@ -78,11 +85,21 @@ export async function ensureLayerBlobs(
  * Makes room for the archives that an image lacks. Those of an image that the swarm has built are
  * kept, so it throws NoRoom if they would use the disk's reserve.
  */
-export async function makeRoomForArchives(catalog: ImageCatalog, id: Digest): Promise<void> {
+export async function makeRoomForArchives(
+  catalog: ImageCatalog,
+  id: Digest,
+  copy?: CopyKind,
+): Promise<void> {
+  const { content } = catalog;
   const bytes = (catalog.record(id)?.layers ?? [])
-    .filter(({ blob }) => blob === null || !catalog.content.has(blob.digest))
+    .filter(({ diffId, blob }) => !content.has(diffId) && !(blob && content.has(blob.digest)))
     .reduce((sum, layer) => sum + layer.bytes, 0);
-  const space = bytes === 0 ? null : await catalog.makeRoom(bytes);
+  const space = bytes === 0 ? null : await catalog.makeRoom(bytes, copy);
+  if (space !== null && copy === "earlier" && bytes > spaceForCopy(space, copy)) {
+    throw new NoRoom(
+      say`archiving the image of an earlier revision would leave the node that has it with a low disk; see ${command("node df")}`,
+    );
+  }
   if (space !== null && catalog.names.origins.get(id)?.origin === "fetched")
     requireRoom(space, bytes, "archiving the image for another node");
 }
