@@ -19,6 +19,11 @@ test.each([
   [['export TOKEN="abcdefgh"\nDEBUG=true'], "+ TOKEN=abcdefgh true", "+ TOKEN=*** true"],
   [['{"id":"app","client_secret": "abcdefgh"}'], "app abcdefgh", "app ***"],
   [
+    ['{"api_tokens":["abcdefgh", "ijklmnop"]}'],
+    "api_tokens abcdefgh ijklmnop",
+    "api_tokens *** ***",
+  ],
+  [
     ["npmAuthToken: 'abcdefgh'", "machine a login b password ijklmnop"],
     "abcdefgh ijklmnop",
     "*** ***",

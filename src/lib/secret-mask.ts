@@ -10,8 +10,8 @@ const settingLengthMin = 8;
 const pieceLengthMax = 32;
 /** The values of `NAME=VALUE`, of YAML and of `.netrc`. */
 const settings: readonly RegExp[] = [/=(.*)/, /:\s(.*)/, /\bpassword\s+(\S+)/];
-/** A value of JSON. */
-const quotedSetting = /": ?"([^"]*)"/g;
+/** A string of JSON. A colon follows the name of a field, and no value. */
+const jsonString = /"([^"\\]*(?:\\.[^"\\]*)*)"?(\s?:)?/g;
 const tableSize: number = 1 << 22;
 const marks = { prefix: 1, piece: 2 } as const;
 
@@ -114,8 +114,8 @@ function* listValues(secret: string): Generator<string> {
     const line = text.trim();
     hasLongLine ||= line.length >= valueLengthMin;
     yield line;
-    for (const [, value = ""] of line.matchAll(quotedSetting))
-      if (value.length >= settingLengthMin) yield value;
+    for (const [, value = "", colon] of line.matchAll(jsonString))
+      if (colon === undefined && value.length >= settingLengthMin) yield value;
     for (const pattern of settings) {
       const value = (pattern.exec(line)?.[1] ?? "").trim().replace(/^["']|["']$/g, "");
       if (value.length >= settingLengthMin) yield value;
