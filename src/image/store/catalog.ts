@@ -321,12 +321,29 @@ export class ImageCatalog {
     const manifests = keepsExistingBlobs ? (existingRecord?.manifests ?? []) : origin.manifests;
     const hasParent = origin.parent !== null && isValidParent(id, origin.parent, this.#findParent);
     const parent = hasParent ? origin.parent : (existingRecord?.parent ?? null);
-    const record = { id, layers, manifests, parent };
+    const superseded = existingRecord && (await this.#listSuperseded(existingRecord, manifests));
+    const record = { id, layers, manifests, ...(superseded && { superseded }), parent };
     await this.#records.write(record);
     this.#images.set(id, { record, config });
     if (existingRecord !== undefined) await this.removeUnused([...referencedBlobs(existingRecord)]);
     this.onImageStored();
     return id;
+  }
+
+  /** Returns the blobs that other nodes may still request after `manifests` replace those of a record. */
+  async #listSuperseded(
+    record: ImageRecord,
+    manifests: readonly Digest[],
+  ): Promise<ImageRecord["superseded"]> {
+    const [root] = record.manifests;
+    const { localDigests = [] } = this.names.getNames(record.id);
+    const isLost = root !== manifests[0] && localDigests.some((name) => name.endsWith(`@${root}`));
+    if (!isLost) return record.superseded;
+    const sizes = new Map(record.superseded?.map(({ digest, size }) => [digest, size]));
+    for (const digest of record.manifests.filter((one) => this.content.has(one)))
+      sizes.set(digest, (await this.content.get(digest)).byteLength);
+    for (const { blob } of record.layers) if (blob !== null) sizes.set(blob.digest, blob.size);
+    return [...sizes].map(([digest, size]) => ({ digest, size }));
   }
 
   /** Returns the size of a layer if an image has this stored blob for it, which proves its content. */

@@ -199,12 +199,14 @@ export class CatalogCollection implements CollectableImages {
   #describe(image: Image): StoredImage {
     const { id, tags, digests } = image;
     const { names, content, relations } = this.#catalog;
-    const { layers = [], manifests = [], parent = null } = this.#catalog.record(id) ?? {};
+    const stored = this.#catalog.record(id);
+    const { layers = [], manifests = [], superseded = [], parent = null } = stored ?? {};
     const parts = new Map<string, number>();
     for (const layer of layers) {
       if (this.#catalog.layers.size(layer.diffId) !== null)
         parts.set(`layer ${layer.diffId}`, displayBytes(layer));
-      const { blob } = layer;
+    }
+    for (const blob of [...layers.map((layer) => layer.blob), ...superseded]) {
       if (blob === null || !content.has(blob.digest) || this.#isNeededElsewhere(blob.digest))
         continue;
       parts.set(blob.digest, blob.size);

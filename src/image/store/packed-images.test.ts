@@ -82,8 +82,9 @@ async function pull(
   };
   const { signal } = new AbortController();
   const all = { platform: null, signal, isForTask: true, isCopy: true, ...options };
-  for await (const _line of store.pull(`app:${content}`, source, all));
-  return await store.get(config.digest);
+  const name = options.isOwn ? `app@${descriptor.digest}` : `app:${content}`;
+  for await (const _line of store.pull(name, source, all));
+  return { ...(await store.get(config.digest)), blobs: [descriptor.digest, layer.digest] };
 }
 
 const listLayers = () => readdir(join(dataRoot, "layers/sha256"));
@@ -182,6 +183,21 @@ test("removing an image that another node has just fetched frees its space at on
   await pull("first", {}, (tar) => gzipSync(tar));
   expect((await peers.openLocally(id))?.digest).not.toBe(served?.digest);
 });
+
+test.each([
+  ["in the swarm", true],
+  ["in a registry", false],
+])(
+  "a digest of the swarm is still served after the image arrives from another archive %s",
+  async (_, isOwn) => {
+    const first = await pull("first", { isOwn: true });
+    const second = await pull("first", { isOwn }, (tar) => gzipSync(tar));
+    store = await openStore();
+    expect([...first.blobs, ...second.blobs].filter((digest) => !store.holds(digest))).toEqual([]);
+    await store.remove(first.id, { force: true, prune: true });
+    expect(await listBlobs()).toEqual([]);
+  },
+);
 
 test("a finished task keeps its image from an ordinary removal, but not from a forced one", async () => {
   const { id } = await pull("first", { isCopy: false });

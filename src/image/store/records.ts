@@ -29,6 +29,11 @@ export interface ImageRecord {
    * manifest.
    */
   readonly manifests: readonly Digest[];
+  /**
+   * The manifests and layer blobs of earlier archives of this image. Services may be pinned to their
+   * digests, which no registry resolves.
+   */
+  readonly superseded?: readonly Pick<Descriptor, "digest" | "size">[];
   /** The local image that this one was created from. */
   readonly parent: Digest | null;
 }
@@ -76,6 +81,7 @@ export function* referencedBlobs(record: ImageRecord): Generator<Digest> {
   yield record.id;
   yield* record.manifests;
   for (const { blob } of record.layers) if (blob !== null) yield blob.digest;
+  for (const { digest } of record.superseded ?? []) yield digest;
 }
 
 /**
@@ -91,11 +97,12 @@ function checkRecord(value: unknown, path: string): ImageRecord {
     record.layers.every((layer) => isDigest(layer.diffId) && Number.isSafeInteger(layer.bytes));
   if (!isValid)
     throw failure("internal", `reading ${path}: it is not a valid image record; remove it`);
-  const { id, layers, manifests = [], parent = null } = record as ImageRecord;
+  const { id, layers, manifests = [], superseded, parent = null } = record as ImageRecord;
   return {
     id,
     layers: layers.map((layer) => withDefaults({ blob: null }, layer)),
     manifests,
+    ...(superseded && { superseded }),
     parent,
   };
 }

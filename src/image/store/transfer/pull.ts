@@ -97,7 +97,8 @@ export async function* pullImage(
   }
   for (const diffId of config.diffIds) context.hold.add(diffId);
   const packedSizes = new Map<Digest, LayerSize>();
-  if (!context.catalog.has(manifest.config.digest)) {
+  // A copy is requested by this digest, so it needs these blobs even if the image exists with others.
+  if (context.isCopy || !context.catalog.has(manifest.config.digest)) {
     for (const { digest } of manifest.layers) context.hold.add(digest);
     await requireSpace(context, config.diffIds, manifest);
     yield* pullLayers({ ...context, packedSizes }, config.diffIds, manifest.layers, source, signal);
