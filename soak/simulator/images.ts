@@ -13,6 +13,7 @@ import type { Manager } from "../../src/manager/manager.ts";
 import { diskThresholds } from "../../src/model/disk-level.ts";
 import type { Image } from "../../src/model/image.ts";
 import { listImagePulls, listImages } from "../../src/model/image-mounts.ts";
+import type { ImageListener } from "../../src/specs/image/collectable-images.ts";
 import type { AssignedTask } from "../../src/wire/session.ts";
 import type { Executor } from "../../src/worker/executor.ts";
 import { createBuildHost } from "./builds.ts";
@@ -43,7 +44,7 @@ export class SimImages {
   /** The images of each task's container, by their references. */
   readonly #uses = new Map<string, ReadonlyMap<string, Image>>();
   #managerListeners: readonly ManagerListener[] = [];
-  #onDeleted: (imageId: string) => void = () => {};
+  #onChanged: ImageListener = () => {};
   #process: Process;
   #daemon: ImageDaemon | null = null;
 
@@ -99,8 +100,8 @@ export class SimImages {
       }),
   };
 
-  readonly watchRemovals = (listener: (imageId: string) => void): void => {
-    this.#onDeleted = listener;
+  readonly watchChanges = (listener: ImageListener): void => {
+    this.#onChanged = listener;
   };
 
   /** Gives a new container its images. Throws if the node lacks one. */
@@ -175,7 +176,7 @@ export class SimImages {
           })),
       ),
     );
-    daemon.store.collection.onImageDeleted((id) => this.#onDeleted(id));
+    daemon.store.collection.onImageChanged((id, change) => this.#onChanged(id, change));
     this.#daemon = daemon;
     this.#managerListeners = [
       (manager) => daemon.housekeeping.follow(manager),

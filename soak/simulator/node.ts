@@ -117,7 +117,7 @@ export class SimNode {
           .running()
           .some((id) => getStack(this.#apps.get(id)?.task.serviceLabels ?? {}) === stack),
       ),
-      ...(this.images && { watchRemovedImages: this.images.watchRemovals }),
+      ...(this.images && { watchImages: this.images.watchChanges }),
       onReboot: (order) => void rebooter.obey(order),
       networks: {
         ...networks,

@@ -333,7 +333,7 @@ async function openNode(
     beforeStop: (container) => taskObserver.beforeStop(container),
     hasFilledDisk: (taskId) => housekeeping.layers.hasFilledDisk(taskId),
     images: withPinnedCopies(housekeeping.withCollection(sources.forTasks), images, pins),
-    watchRemovedImages: (listener) => images.collection.onImageDeleted(listener),
+    watchImages: (listener) => images.collection.onImageChanged(listener),
     findImageId: (reference) => images.find(reference)?.id ?? null,
     roots: config,
     corePath: config.coreBinary,

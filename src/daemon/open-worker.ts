@@ -94,7 +94,7 @@ export function createWorkerOpener(dependencies: {
   readonly sockets: TaskSocketProvider;
   readonly logs: NodeLogs;
   readonly stackHost: StackHost;
-  readonly watchRemovedImages: NonNullable<FeatureHosts["watchRemovedImages"]>;
+  readonly watchImages: NonNullable<FeatureHosts["watchImages"]>;
   readonly roots: { readonly dataRoot: string; readonly execRoot: string };
   readonly corePath: string;
   readonly proxies: Proxies;
@@ -178,7 +178,7 @@ export function createWorkerOpener(dependencies: {
         onReboot: (order) => void dependencies.rebooter.obey(order),
         volumeHost,
         stackHost: dependencies.stackHost,
-        watchRemovedImages: dependencies.watchRemovedImages,
+        watchImages: dependencies.watchImages,
       };
       const newAgent = createAgent({
         nodeId: options.nodeId,

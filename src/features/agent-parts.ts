@@ -6,7 +6,7 @@ import type { AgentContext, AgentPart } from "../worker/agent-part.ts";
 import { type StackHost, StackOrdersPart } from "./expiry/node/agent-part.ts";
 import type { AgentProxy } from "./http/node/agent-part.ts";
 import { createHttpPart } from "./http/node/agent-part.ts";
-import { createImageCopiesPart, type WatchRemovedImages } from "./image-copies/node/agent-part.ts";
+import { createImageCopiesPart, type WatchImages } from "./image-copies/node/agent-part.ts";
 import { createLogsPart } from "./logs/node/agent-part.ts";
 import { createRebootPart } from "./maintenance/node/agent-part.ts";
 import { createMeshPart } from "./mesh/node/agent-part.ts";
@@ -27,7 +27,7 @@ export interface FeatureHosts {
   readonly loadSources?: LoadSources;
   readonly sleepHost?: SleepHost;
   readonly onLogAssignment?: (assignment: LogAssignment) => void;
-  readonly watchRemovedImages?: WatchRemovedImages;
+  readonly watchImages?: WatchImages;
   readonly onReboot?: (order: RebootOrder) => void;
 }
 
@@ -44,7 +44,7 @@ export function createAgentParts(hosts: FeatureHosts, context: AgentContext): re
     hosts.loadSources && createScalingPart({ ...hosts.loadSources, ...connections }, context),
     hosts.onLogAssignment && createLogsPart(hosts.onLogAssignment),
     hosts.mesh && createMeshPart(hosts.mesh, context),
-    hosts.watchRemovedImages && createImageCopiesPart(hosts.watchRemovedImages, context),
+    hosts.watchImages && createImageCopiesPart(hosts.watchImages, context),
     hosts.onReboot && createRebootPart(hosts.onReboot),
   ].filter((part) => part !== undefined);
 }

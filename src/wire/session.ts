@@ -28,6 +28,8 @@ export type FeatureToManager =
   | SleepToManager
   | ({ readonly kind: "stack-report" } & StackReport)
   /** Earlier releases ignore it. */
+  | { readonly kind: "image-stored"; readonly imageId: string }
+  /** Earlier releases ignore it. */
   | { readonly kind: "images-removed"; readonly imageIds: readonly string[] }
   /** Earlier releases ignore it. */
   | { readonly kind: "volume-report"; readonly report: VolumeReport }

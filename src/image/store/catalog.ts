@@ -10,7 +10,7 @@ import { followLinks } from "../../lib/follow-links.ts";
 import type { Log } from "../../lib/log.ts";
 import { SerialQueue } from "../../lib/serial-queue.ts";
 import type { Image, ImageUsage } from "../../model/image.ts";
-import type { MakeRoom } from "../../specs/image/collectable-images.ts";
+import type { ImageListener, MakeRoom } from "../../specs/image/collectable-images.ts";
 import { type ConfigFile, parseStoredConfig } from "../../specs/image/config.ts";
 import { type ContentStore, type Digest, digestHex } from "../../specs/image/content-store.ts";
 import type { ImageUse, ImageWorkspace, LayerSize } from "../../specs/image/image-store.ts";
@@ -73,7 +73,7 @@ export class ImageCatalog {
   /** The images that no build has kept yet, each with the workspace whose release removes it. */
   readonly temporaryImages: Map<Digest, ImageWorkspace> = new Map();
   onImageStored: () => void = () => {};
-  onImageDeleted: (id: Digest) => void = () => {};
+  onImageChanged: ImageListener = () => {};
   /** Collects garbage. It must not be awaited within `runExclusive`. */
   makeRoom: MakeRoom = async () => null;
   readonly #clock: Clock;
@@ -327,6 +327,7 @@ export class ImageCatalog {
     this.#images.set(id, { record, config });
     if (existingRecord !== undefined) await this.removeUnused([...referencedBlobs(existingRecord)]);
     this.onImageStored();
+    this.onImageChanged(id, "stored");
     return id;
   }
 
@@ -387,7 +388,7 @@ export class ImageCatalog {
     const entry = this.#images.get(id);
     if (entry === undefined) return [];
     this.#images.delete(id);
-    this.onImageDeleted(id);
+    this.onImageChanged(id, "deleted");
     this.names.origins.delete(id);
     const held = this.holds.releaseWithImage(id);
     await this.#records.remove(id);

@@ -9,6 +9,7 @@ import { type Image, isBuildCache } from "../../model/image.ts";
 import type {
   CollectableImages,
   IdleLayer,
+  ImageListener,
   ImageRound,
   MakeRoom,
   StoredImage,
@@ -176,8 +177,8 @@ export class CatalogCollection implements CollectableImages {
     this.#catalog.onImageStored = listener;
   }
 
-  onImageDeleted(listener: (id: string) => void): void {
-    this.#catalog.onImageDeleted = listener;
+  onImageChanged(listener: ImageListener): void {
+    this.#catalog.onImageChanged = listener;
   }
 
   onRoomNeeded(makeRoom: MakeRoom): void {

@@ -21,6 +21,7 @@ import { validateServiceSpec } from "../../model/validate.ts";
 import { insertRow, removeRow, updateRow } from "../../store/actions.ts";
 import type { ActionGroup, View } from "../../store/types.ts";
 import { isSameTaskSpec } from "../common/dirty.ts";
+import { requireAvailableImages } from "../common/image-shortages.ts";
 import { lookUp } from "../common/lookup.ts";
 import { findOpenErrors, keepFailingStatus } from "../common/update-errors.ts";
 import { withUpdatedSecrets } from "../common/updated-files.ts";
@@ -246,6 +247,7 @@ export function rollBackService(
   if (service.previousSpec === null) {
     throw rpcError("failed-precondition", `service ${reference} does not have a previous spec`);
   }
+  requireAvailableImages(view, service.previousSpec);
   const details = { message: "manually requested rollback" };
   return { service, group: restoreOnRequest(view, service, service.previousSpec, now, details) };
 }

@@ -82,8 +82,10 @@ export interface CollectableImages {
   save(): Promise<void>;
   /** Sets the function that is called after each pull, load and build step. */
   onImageStored(listener: () => void): void;
-  /** Sets the function that is called with the ID of each image that is deleted. */
-  onImageDeleted(listener: (id: string) => void): void;
+  /** Sets the function that is called with the ID of each image that is stored or deleted. */
+  onImageChanged(listener: ImageListener): void;
   /** Sets the function that is called before layers are downloaded, unpacked or archived. */
   onRoomNeeded(makeRoom: MakeRoom): void;
 }
+
+export type ImageListener = (id: string, change: "stored" | "deleted") => void;

@@ -36,10 +36,13 @@ export function readChange({ table, before, after }: Change): Effect | null {
       return after !== null && hasImages(after) && !hasImages(before)
         ? { kind: "task", references: listImages(after.spec.container) }
         : null;
-    case "imageCopies":
-      return after !== null && before?.nodeIds.some((id) => !after.nodeIds.includes(id))
+    case "imageCopies": {
+      if (before === null || after === null) return null;
+      const hasReturned = before.nodeIds.length === 0 && after.nodeIds.length > 0;
+      return hasReturned || before.nodeIds.some((id) => !after.nodeIds.includes(id))
         ? { kind: "record", references: [after.id] }
         : null;
+    }
     default:
       return null;
   }

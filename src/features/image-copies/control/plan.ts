@@ -37,8 +37,11 @@ export interface CopyJob {
 }
 
 export interface ImagePlan {
-  /** `unknown`: no node that replied has ever had it. `short`: it has too few copies. */
-  readonly state: "registry" | "unknown" | "short" | "held";
+  /**
+   * `unknown`: no node that replied has ever had it. `lost`: only earlier revisions need it, and no
+   * node has it any longer. `short`: it has too few copies.
+   */
+  readonly state: "registry" | "unknown" | "lost" | "short" | "held";
   /** The row, or null if the image needs none. */
   readonly record: Omit<ImageCopies, "meta"> | null;
   readonly job: CopyJob | null;
@@ -86,8 +89,7 @@ export function planImage(view: View, nodes: readonly Node[], facts: ImageFacts)
   const silentIds = (row?.nodeIds ?? []).filter(
     (id) => !replies.has(id) && view.table("nodes").get(id) !== undefined,
   );
-  if (identity === null || (copies.length + silentIds.length === 0 && !isCurrent))
-    return { state: "unknown", record: null, job: null };
+  if (identity === null) return { state: "unknown", record: null, job: null };
   const holders = copies.filter(({ image }) => image.id === identity.imageId);
   const nodeIds = [...holders.map(({ node }) => node.id), ...silentIds].sort();
   const { imageId, keys, naming } = identity;
@@ -103,8 +105,9 @@ export function planImage(view: View, nodes: readonly Node[], facts: ImageFacts)
   };
   const isNamed = naming !== null;
   const problem = isShort ? findProblem() : null;
+  const isLost = nodeIds.length === 0 && !isCurrent;
   return {
-    state: isShort ? "short" : "held",
+    state: isLost ? "lost" : isShort ? "short" : "held",
     record: { id: reference, imageId, nodeIds, isCurrent, isReleased, keys, isNamed, problem },
     job: target === undefined ? null : { nodeId: target.id, order },
   };

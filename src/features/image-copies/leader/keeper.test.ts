@@ -5,12 +5,14 @@ import { nextTurn } from "../../../lib/time-slices.ts";
 import { listImageShortages } from "../../../manager/common/image-shortages.ts";
 import { findImageHolders, findSecondWorker } from "../../../manager/control/image-holders.ts";
 import { removeNode } from "../../../manager/control/nodes.ts";
+import { rollBackService } from "../../../manager/control/services.ts";
 import { createRowWriter } from "../../../manager/dispatcher/row-writer.ts";
 import type { NodeSession, SessionContext } from "../../../manager/dispatcher/session-part.ts";
 import { simulateNodeLoss } from "../../../manager/node-loss-simulation.ts";
 import { createTestRandom } from "../../../manager/testing/random.ts";
 import { currentLevel } from "../../../model/feature-level.ts";
 import type { NodeDescription } from "../../../model/node.ts";
+import type { FeatureToManager } from "../../../wire/session.ts";
 import { findImageTrouble } from "../../alerts/detection/image-troubles.ts";
 import { describeTrouble, Findings } from "../../alerts/detection/trouble.ts";
 import { ImageCopySessions } from "../control/sessions.ts";
@@ -42,14 +44,16 @@ function describe(swarm: ImageSwarm, id: string, changed: Partial<NodeDescriptio
   swarm.fixture.setNode(id, { description: description && { ...description, ...changed } });
 }
 
-function removeFirstImage(swarm: ImageSwarm, nodeId: string): void {
+function report(swarm: ImageSwarm, nodeId: string, message: FeatureToManager): void {
   const { store, proposer, clock } = swarm.fixture;
   const writer = createRowWriter({ store, proposer, clock, log: silentLog });
+  const sessions = new ImageCopySessions({ store, writer } as SessionContext);
+  sessions.receive({ nodeId } as NodeSession, message);
+}
+
+function removeFirstImage(swarm: ImageSwarm, nodeId: string): void {
   swarm.stores.get(nodeId)?.delete(one);
-  new ImageCopySessions({ store, writer } as SessionContext).receive({ nodeId } as NodeSession, {
-    kind: "images-removed",
-    imageIds: [toImageId(1)],
-  });
+  report(swarm, nodeId, { kind: "images-removed", imageIds: [toImageId(1)] });
 }
 
 function listTroubles(swarm: ImageSwarm) {
@@ -280,4 +284,27 @@ test("a worker that has freed the image of an earlier revision does not get it a
   swarm.addNode("m2");
   await settle(swarm);
   expect(swarm.listHolders(one)).toEqual(["m1", "m2"]);
+});
+
+test("a rollback to an image that no node has is refused, until the advised load on a manager", async () => {
+  const swarm = await start("m1", "m2");
+  swarm.put("m1", two);
+  swarm.deploy(two);
+  await settle(swarm, 60_000);
+  const rollBack = () => {
+    const version = swarm.view().table("services").get("web")?.meta.version ?? 0;
+    return rollBackService(swarm.view(), "web", version, swarm.fixture.clock.now());
+  };
+  for (const nodeId of ["m1", "m2"]) removeFirstImage(swarm, nodeId);
+  await settle(swarm);
+  swarm.elect();
+  await settle(swarm);
+  const requestCount = swarm.requests.length;
+  await settle(swarm, 600_000);
+  expect([swarm.requests.length, warnAboutShortages(swarm.view())]).toEqual([requestCount, []]);
+  expect(rollBack).toThrow(`no node has the image ${one}`);
+  swarm.put("m2", one);
+  report(swarm, "m2", { kind: "image-stored", imageId: toImageId(1) });
+  await settle(swarm);
+  expect([rollBack().group.length > 0, swarm.listHolders(one)]).toEqual([true, ["m1", "m2"]]);
 });

@@ -1,5 +1,6 @@
 /** Verifies the advice of a rollback to a revision that has given up its images. */
 import { expect, test } from "vitest";
+import { insertRow } from "../../../store/actions.ts";
 import { giveUpImages, type OldRevision } from "../control/old-revisions.ts";
 import { listServiceRevisions } from "../control/service-revisions.ts";
 import { listStackRevisions } from "../control/stack-revisions.ts";
@@ -48,4 +49,18 @@ test("no revision is advised if only the running one has images", async () => {
   const ending = /deploy that version again from its source$/;
   await expect(stacks.rollBack("st", 1, noOptions)).rejects.toThrow(ending);
   await expect(stacks.rollBackService("st_web", 1)).rejects.toThrow(ending);
+});
+
+test("a revision whose image no node has is neither restored nor advised", async () => {
+  const imageId = `sha256:${"a".repeat(64)}`;
+  const { stacks, fixture, readImage } = await setUp(["1", "2", `3@${imageId}`, "4"]);
+  const flags = { isCurrent: false, isNamed: false, isReleased: false, problem: null };
+  const row = { id: `app:3@${imageId}`, imageId, nodeIds: [], keys: [], ...flags };
+  fixture.cluster.proposer.commit([insertRow("imageCopies", row)]);
+  const refusal = `no node has the image ${row.id}`;
+  await expect(stacks.rollBack("st", null, noOptions)).rejects.toThrow(refusal);
+  await expect(stacks.rollBackService("st_web", 3)).rejects.toThrow(refusal);
+  await expect(stacks.rollBack("st", 1, noOptions)).rejects.toThrow("--to 2 st");
+  await expect(stacks.rollBackService("st_web", 1)).rejects.toThrow("--to 2 st_web");
+  expect(readImage()).toBe("app:4");
 });

@@ -9,6 +9,7 @@ import type { InstantMs } from "../../../lib/clock.ts";
 import { isDeepEqual } from "../../../lib/deep-equal.ts";
 import { failure } from "../../../lib/errors.ts";
 import type { Random } from "../../../lib/random.ts";
+import { requireAvailableImages } from "../../../manager/common/image-shortages.ts";
 import { lookUp } from "../../../manager/common/lookup.ts";
 import { isHeld } from "../../../manager/common/update-hold.ts";
 import { createNetwork } from "../../../manager/control/networks.ts";
@@ -287,6 +288,7 @@ function decideService(
   checkNetworks(view, spec);
   if (stored !== undefined) spec = keepEquivalentParts(withNetworkIds(view, spec), stored);
   if (user !== null) checkService(user, view, before, spec);
+  if (origin === "revision" && !isAutomatic) requireAvailableImages(view, spec);
   if (before === null) {
     return { ...createService(view, spec, random, now, origin === "revision"), action: "create" };
   }

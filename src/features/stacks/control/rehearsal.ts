@@ -40,7 +40,6 @@ const unusedTables: readonly TableName[] = [
   "serviceRevisions",
   "stackRevisions",
   "hostedManifests",
-  "imageCopies",
 ];
 
 export interface RehearsedStep extends StepDecision {

@@ -7,6 +7,7 @@ import { runToCompletion } from "../../../lib/steps.ts";
 import { isOnlyScaled } from "../../../manager/common/dependencies.ts";
 import { managersHaveLevel } from "../../../manager/common/feature-levels.ts";
 import { findRemovedFile, withCurrentFileNames } from "../../../manager/common/file-names.ts";
+import { findMissingImage } from "../../../manager/common/image-shortages.ts";
 import { withKeptState, withRecordedHostname } from "../../../manager/common/kept-state.ts";
 import { withUpdatedSecrets } from "../../../manager/common/updated-files.ts";
 import { hasOutdatedTasks } from "../../../manager/control/rollback-target.ts";
@@ -291,6 +292,7 @@ export function findRestorableRevision(view: View, service: Service): ServiceRev
     ({ spec, imageRemoval }, index) =>
       revisions[index + 1]?.previousOutcome === "deployed" &&
       imageRemoval === undefined &&
+      findMissingImage(view, spec) === undefined &&
       findRemovedFile(spec, view) === null &&
       !matchesRevision(view, service, spec),
   );

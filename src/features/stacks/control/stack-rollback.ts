@@ -5,6 +5,7 @@ import type { InstantMs } from "../../../lib/clock.ts";
 import { failure, ShoalError } from "../../../lib/errors.ts";
 import { isRolledBack } from "../../../manager/common/dependencies.ts";
 import { findRemovedFile } from "../../../manager/common/file-names.ts";
+import { findMissingImage } from "../../../manager/common/image-shortages.ts";
 import { withUpdatedSecrets } from "../../../manager/common/updated-files.ts";
 import { isOnTrial, lacksRollbackTarget } from "../../../manager/control/rollback-target.ts";
 import { sortByDependencies } from "../../../model/depends-on.ts";
@@ -345,13 +346,14 @@ function findLastSuccess(view: View, stack: string, history: History): StackRevi
 /** Returns the newest revision that has worked, can be restored and differs from the latest one. */
 function findRestorable(view: View, { revisions, getOutcome }: History): StackRevision | undefined {
   const latest = revisions.at(-1);
-  const hasFiles = (spec: ArchivedSpec) =>
+  const isComplete = (spec: ArchivedSpec) =>
+    findMissingImage(view, spec) === undefined &&
     findRemovedFile(withUpdatedSecrets(view, spec), view) === null;
   return revisions.findLast(
     (revision) =>
       getOutcome(revision) === "deployed" &&
       revision.imageRemoval === undefined &&
-      revision.services?.every(hasFiles) &&
+      revision.services?.every(isComplete) &&
       !hasSameServices(view, revision, latest ?? revision),
   );
 }
