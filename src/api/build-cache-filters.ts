@@ -49,19 +49,23 @@ export function stepFilter(filters: readonly string[]): (step: CachedStep) => bo
     alternatives.some((conditions) => conditions.every((matches) => matches(step)));
 }
 
+export function getRecordType({ isMount }: CachedStep): string {
+  return isMount ? "exec.cachemount" : "regular";
+}
+
 function parseCondition(text: string): (step: CachedStep) => boolean {
   const [, name = "", operator = "", value = ""] = /^(\w+)(==|!=|~=)?(.*)$/.exec(text.trim()) ?? [];
   const getField = (step: CachedStep): string => {
     const fields: Readonly<Record<string, string>> = {
       id: step.id,
       parent: "",
-      type: "regular",
+      type: getRecordType(step),
       description: step.description,
       inuse: String(step.inUse),
-      mutable: "false",
-      immutable: "true",
-      shared: "true",
-      private: "false",
+      mutable: String(step.isMount === true),
+      immutable: String(!step.isMount),
+      shared: String(!step.isMount),
+      private: String(step.isMount === true),
     };
     const found = fields[name];
     if (found !== undefined) return found;

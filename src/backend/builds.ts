@@ -278,6 +278,8 @@ export interface DescribedDockerfile {
 /** A step whose result is cached for later builds. */
 export interface CachedStep {
   readonly id: string;
+  /** Set for the directory of a cache mount, which no image shares. */
+  readonly isMount?: true;
   readonly description: string;
   readonly sizeBytes: number;
   readonly createdAtMs: number;

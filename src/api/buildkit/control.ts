@@ -7,7 +7,7 @@ import type { CachedStep } from "../../backend/builds.ts";
 import { nsPerMs } from "../../lib/clock.ts";
 import { shoalVersion } from "../../lib/version.ts";
 import { uplinkHostAddress } from "../../model/defaults.ts";
-import { prunableSteps, stepFilter } from "../build-cache-filters.ts";
+import { getRecordType, prunableSteps, stepFilter } from "../build-cache-filters.ts";
 import type { CallerContext } from "../context.ts";
 import { goArchitecture } from "../convert/system.ts";
 import { type Call, type Methods, readFirstMessage, tunnelConnection, unary } from "./grpc.ts";
@@ -175,7 +175,7 @@ function toUsageRecord(step: CachedStep): Encodable<"UsageRecord"> {
     lastUsedAt: toTimestamp(step.lastUsedAtMs),
     uses: step.uses,
     description: step.description,
-    type: "regular",
-    shared: true,
+    type: getRecordType(step),
+    shared: !step.isMount,
   };
 }

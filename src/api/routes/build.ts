@@ -4,7 +4,7 @@ import type { Backend } from "../../backend/backend.ts";
 import type { BuildLine, CachedStep } from "../../backend/builds.ts";
 import { failure } from "../../lib/errors.ts";
 import { clientMessage } from "../../lib/go-errors.ts";
-import { prunableSteps } from "../build-cache-filters.ts";
+import { getRecordType, prunableSteps } from "../build-cache-filters.ts";
 import { type BuildkitConnections, openBuildkit } from "../buildkit/connections.ts";
 import type { ApiContext } from "../context.ts";
 import { readBuildQuery, readCacheSources } from "../convert/build-request.ts";
@@ -220,16 +220,16 @@ function streamLine(text: string): string {
 }
 
 /**
- * Converts a cached step for `docker system df -v`. It is reported as shared because its layers
- * belong to images.
+ * Converts a cached step for `docker system df -v`. A step is reported as shared because its
+ * layers belong to images.
  */
 export function writeCachedStep(step: CachedStep): object {
   return {
     ID: step.id,
-    Type: "regular",
+    Type: getRecordType(step),
     Description: step.description,
     InUse: step.inUse,
-    Shared: true,
+    Shared: !step.isMount,
     Size: step.sizeBytes,
     CreatedAt: new Date(step.createdAtMs).toISOString(),
     LastUsedAt: new Date(step.lastUsedAtMs).toISOString(),

@@ -144,6 +144,6 @@ async function cacheItems({ backend }: CallerContext): Promise<readonly Item[]> 
     json: writeCachedStep(step),
     isActive: step.inUse,
     bytes: step.sizeBytes,
-    ownBytes: 0,
+    ownBytes: step.isMount ? step.sizeBytes : 0,
   }));
 }

@@ -64,7 +64,7 @@ export class Housekeeping {
   constructor(options: HousekeepingOptions) {
     const { config, nodeEngine, swarm, clock, log } = options;
     this.#options = options;
-    this.cacheMounts = new CacheMounts(join(config.dataRoot, "images", "build-mounts"));
+    this.cacheMounts = new CacheMounts(join(config.dataRoot, "images", "build-mounts"), clock);
     this.layers = new LayerWatch({
       dataRoot: config.dataRoot,
       engine: nodeEngine.engine,

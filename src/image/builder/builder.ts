@@ -12,7 +12,7 @@ import { BuildCache } from "./cache.ts";
 import { checkDockerfile, describeDockerfile } from "./check.ts";
 import { type BuildRoom, Confinement, type StepGuard } from "./confinement.ts";
 import { withMaskedSecrets } from "./masked-secrets.ts";
-import { listCachedSteps, pruneBuilds } from "./prune.ts";
+import { listBuildCache, pruneBuilds } from "./prune.ts";
 import { BuildReport, CommandFailure } from "./report.ts";
 import type { SourceDependencies } from "./source.ts";
 import type { CacheMounts } from "./steps/run-mounts.ts";
@@ -89,8 +89,8 @@ export async function openBuilder(
           describeDockerfile(scopedRequest, source, platform),
         ),
       ),
-    cache: () => listCachedSteps(options.images, cache),
-    prune: (pruneOptions) => pruneBuilds(options.images, cache, pruneOptions),
+    cache: () => listBuildCache(options.images, cache, cacheMounts),
+    prune: (pruneOptions) => pruneBuilds(options.images, cache, cacheMounts, pruneOptions),
   };
 }
 

@@ -4,9 +4,31 @@ import { isDiskFull } from "../../io/files/disk-full.ts";
 import { isBuildCache } from "../../model/image.ts";
 import type { ImageStore } from "../../specs/image/image-store.ts";
 import type { BuildCache } from "./cache.ts";
+import type { CacheMounts } from "./steps/run-mounts.ts";
+
+export async function listBuildCache(
+  images: ImageStore,
+  cache: BuildCache,
+  mounts: CacheMounts,
+): Promise<readonly CachedStep[]> {
+  return [...(await listCachedSteps(images, cache)), ...(await listMounts(mounts))];
+}
+
+/** Returns the cache mounts that no build is using. */
+async function listMounts(mounts: CacheMounts): Promise<readonly CachedStep[]> {
+  return await Array.fromAsync(mounts.listIdle(), ({ name, bytes, ...times }) => ({
+    id: name,
+    isMount: true as const,
+    description: "cached mount",
+    sizeBytes: bytes,
+    ...times,
+    uses: 1,
+    inUse: false,
+  }));
+}
 
 /** Returns the cached steps whose layers still exist. */
-export async function listCachedSteps(
+async function listCachedSteps(
   images: ImageStore,
   cache: BuildCache,
 ): Promise<readonly CachedStep[]> {
@@ -30,12 +52,13 @@ export async function listCachedSteps(
 }
 
 /**
- * Removes cached steps and the hidden images that held their layers. A user's untagged images are
- * kept.
+ * Removes cache mounts, cached steps and the hidden images that held their layers. A user's untagged
+ * images are kept.
  */
 export async function pruneBuilds(
   images: ImageStore,
   cache: BuildCache,
+  mounts: CacheMounts,
   { all, fits: matchesFilter }: Parameters<BuildBackend["prune"]>[0],
 ): ReturnType<BuildBackend["prune"]> {
   const steps = await listCachedSteps(images, cache);
@@ -47,10 +70,15 @@ export async function pruneBuilds(
     .map(({ id }) => id);
   for (const id of removed) cache.delete(id);
   const cachedLayers = new Set([...cache.entries().values()].map(({ diffId }) => diffId));
-  const { reclaimedBytes } = await images.prune({
+  let { reclaimedBytes } = await images.prune({
     danglingOnly: true,
     fits: (image) => isBuildCache(image) && !cachedLayers.has(image.diffIds.at(-1) ?? ""),
   });
+  for (const mount of await listMounts(mounts)) {
+    if (!matchesFilter(mount) || !(await mounts.remove(mount.id))) continue;
+    removed.push(mount.id);
+    reclaimedBytes += mount.sizeBytes;
+  }
   await cache.save().catch((error: unknown) => {
     // The space has been freed, and a saved entry whose layer is gone is only a cache miss.
     if (!isDiskFull(error)) throw error;

@@ -1,13 +1,14 @@
 /** The bind, cache and tmpfs mounts of `RUN --mount`. */
 
 import { createHash } from "node:crypto";
-import { chmod, chown, rename } from "node:fs/promises";
+import { chmod, chown, lstat, rename, utimes } from "node:fs/promises";
 import { join } from "node:path";
 import type { BuildRequest } from "../../../backend/builds.ts";
 import { directorySize } from "../../../io/files/bytes-below.ts";
 import { makeDirectories } from "../../../io/files/make-directories.ts";
 import { listDirectory } from "../../../io/files/own-files.ts";
 import { removeTree } from "../../../io/files/remove-tree.ts";
+import type { Clock } from "../../../lib/clock.ts";
 import { Semaphore } from "../../../lib/semaphore.ts";
 import type { Mount } from "../../../model/task.ts";
 import { resolvePath } from "../../../specs/dockerfile/configure.ts";
@@ -34,16 +35,25 @@ function toDirectoryName(id: string): string {
   return hash(prefix).slice(0, scopeDigits) + hash(id).slice(scopeDigits);
 }
 
+interface IdleMount {
+  readonly name: string;
+  readonly bytes: number;
+  readonly createdAtMs: number;
+  readonly lastUsedAtMs: number;
+}
+
 /** Manages cache mounts, which persist between builds in DATA_ROOT/images/build-mounts. */
 export class CacheMounts {
   readonly #directory: string;
+  readonly #clock: Pick<Clock, "now">;
   /** One lock per cache ID. Unless a mount is shared, only one command may use it at a time. */
   readonly #locks = new Map<string, Semaphore>();
   /** The directory name of each mount that a command is using. */
   readonly #uses = new Set<{ readonly name: string }>();
   #renaming: Promise<unknown> = Promise.resolve();
 
-  constructor(directory: string) {
+  constructor(directory: string, clock: Pick<Clock, "now">) {
+    this.#clock = clock;
     this.#directory = directory;
   }
 
@@ -69,6 +79,8 @@ export class CacheMounts {
         await chmod(path, mount.mode ?? 0o755);
         await chown(path, mount.uid, mount.gid);
       }
+      const seconds = this.#clock.now() / 1_000;
+      await utimes(path, seconds, seconds);
     } catch (error) {
       release();
       throw error;
@@ -77,10 +89,18 @@ export class CacheMounts {
   }
 
   /** Yields the directories that no command is using, including those of interrupted removals. */
-  async *listIdle(): AsyncIterable<{ readonly name: string; readonly bytes: number }> {
+  async *listIdle(): AsyncIterable<IdleMount> {
     for (const name of await listDirectory(this.#directory)) {
       if (!directoryName.test(name) || this.#isUsed(name)) continue;
-      yield { name, bytes: await directorySize(join(this.#directory, name)) };
+      const path = join(this.#directory, name);
+      // Garbage collection may have removed it meanwhile.
+      const stats = await lstat(path).catch(() => null);
+      if (stats === null) continue;
+      const [createdAtMs, lastUsedAtMs] = [
+        Math.floor(stats.birthtimeMs),
+        Math.floor(stats.mtimeMs),
+      ];
+      yield { name, bytes: await directorySize(path), createdAtMs, lastUsedAtMs };
     }
   }
 
