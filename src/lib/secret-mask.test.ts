@@ -23,6 +23,9 @@ test.each([
     "api_tokens abcdefgh ijklmnop",
     "api_tokens *** ***",
   ],
+  [["keys:\n  - abcdefgh", "a: ijklmnop # note"], "abcdefgh ijklmnop", "*** ***"],
+  [["a: [abcdefgh, {api_token: ijklmnop}]"], "abcdefgh api_token ijklmnop", "*** api_token ***"],
+  [["A='abcdefgh' # note", '["ijkl\\/mnop"]'], "abcdefgh ijkl/mnop", "*** ***"],
   [
     ["npmAuthToken: 'abcdefgh'", "machine a login b password ijklmnop"],
     "abcdefgh ijklmnop",

@@ -8,8 +8,10 @@ const valueLengthMin = 4;
 const settingLengthMin = 8;
 /** A longer value is found in pieces. This bounds the work for each character, and the text that waits. */
 const pieceLengthMax = 32;
-/** The values of `NAME=VALUE`, of YAML and of `.netrc`. */
-const settings: readonly RegExp[] = [/=(.*)/, /:\s(.*)/, /\bpassword\s+(\S+)/];
+/** The values of `NAME=VALUE`, of YAML's mappings and lists, and of `.netrc`. */
+const settings: readonly RegExp[] = [/=(.*)/, /:\s(.*)/, /^-\s(.*)/, /\bpassword\s+(\S+)/];
+/** An item of a YAML collection on one line, such as `[a, b]` or `{key: value}`. */
+const flowItem = /(?:[^[\]{},:]|:(?!\s))+(:\s)?/g;
 /** A string of JSON. A colon follows the name of a field, and no value. */
 const jsonString = /"([^"\\]*(?:\\.[^"\\]*)*)"?(\s?:)?/g;
 const tableSize: number = 1 << 22;
@@ -114,14 +116,25 @@ function* listValues(secret: string): Generator<string> {
     const line = text.trim();
     hasLongLine ||= line.length >= valueLengthMin;
     yield line;
-    for (const [, value = "", colon] of line.matchAll(jsonString))
-      if (colon === undefined && value.length >= settingLengthMin) yield value;
-    for (const pattern of settings) {
-      const value = (pattern.exec(line)?.[1] ?? "").trim().replace(/^["']|["']$/g, "");
-      if (value.length >= settingLengthMin) yield value;
+    for (const value of listSettings(line)) {
+      const unquoted = value.trim().replace(/^["']|["']$/g, "");
+      if (unquoted.length >= settingLengthMin) yield unquoted;
     }
   }
   if (!hasLongLine) yield secret.trim();
+}
+
+function* listSettings(line: string): Generator<string> {
+  for (const [, value = "", colon] of line.matchAll(jsonString))
+    if (colon === undefined) yield* [value, value.replace(/\\(["\\/])/g, "$1")];
+  for (const pattern of settings) {
+    const value = pattern.exec(line)?.[1] ?? "";
+    const [withoutComment = ""] = value.split(/\s#/, 1);
+    yield* [value, withoutComment];
+    if (!/^\s*[[{]/.test(value)) continue;
+    for (const [item, colon] of withoutComment.matchAll(flowItem))
+      if (colon === undefined) yield item;
+  }
 }
 
 function* splitValues(values: Iterable<string>): Generator<string> {
