@@ -115,6 +115,13 @@ test.runIf(isLong)(
     await until("another copy", findCopy);
     await until("its record", async () => (await countUncopied(first)) === 0 || null);
 
+    // A manager that has loaded the image knows it by another digest.
+    const archive = join(swarm.storage, "saved-base.tar");
+    await swarm.docker(first, "save", "--output", archive, "base:1");
+    await swarm.docker(second, "load", "--input", archive);
+    for (const machine of [second, first])
+      expect(await deploy(project, machine)).not.toContain("has moved");
+
     expect(await shoal(first, "system", "prune", "--all-nodes", "--force")).toMatchObject({
       code: 0,
     });

@@ -123,6 +123,28 @@ test("a manager's outdated tag gives way to the copy of the image that was named
   expect(descriptor.digest).toBe("sha256:1");
 });
 
+test.each(["built", "loaded", "built on another manager"] as const)(
+  "an image %s keeps the digest by which a service pins it",
+  async (origin) => {
+    behavior = 404;
+    const { options: swarm, reference } = createSwarm(origin);
+    const id = origin === "loaded" ? "sha256:3" : old;
+    const image = swarm.images.find("app");
+    const images = { ...swarm.images, find: () => image && { ...image, id } };
+    const find = async (...pins: readonly (readonly [string, string])[]) => {
+      const pinned = () => ({ digest: "sha256:1", platforms: [], imageIds: new Map(pins) });
+      const options = { ...swarm, images, pinned };
+      const found = await findLocalImage(options, reference, "own", signal);
+      const resolved = image && (await resolveImage(options, reference, null, signal));
+      expect(resolved ?? found).toEqual(found);
+      return found?.descriptor.digest;
+    };
+    expect(await find(["sha256:1", "sha256:2"])).toBe(old);
+    expect(await find(["sha256:0", "sha256:2"], ["sha256:1", id])).toBe("sha256:1");
+    expect(await find(["sha256:1", id], [old, id])).toBe(old);
+  },
+);
+
 test.each(fromRegistry)("returns the registry's errors for an image %s", async (origin) => {
   for (behavior of [401, 403, 429, 500, 503]) await expect(resolve(origin)).rejects.toThrow();
   behavior = "silent";

@@ -192,8 +192,8 @@ async function findFallback(
     // This node's tag is outdated if another image has got it since.
     const last = isIndependent && reference.digest === null ? await askManagers() : null;
     if (last?.isOwn === true && last.id !== image.id && getNamedAt(last) > getTagTime(image, name))
-      return { distribution: describeNamed(last, reference), isIndependent };
-    const distribution = toDistribution(image, reference);
+      return { distribution: describeNamed(last, reference, pinned), isIndependent };
+    const distribution = toDistribution(image, reference, pinned);
     const pin = isIndependent ? null : pinned(name);
     // The copy has only this node's platform, and the services know the others.
     const isPin = pin?.digest === distribution.descriptor.digest && pin.platforms.length > 0;
@@ -238,22 +238,40 @@ export async function findLocalImage(
   const image = images.find(name);
   const isCounted = (isOwn = false) => isOwn || scope === "any";
   if (newest !== null && newest.id !== image?.id && isCounted(newest.isOwn)) {
-    return describeNamed(newest, reference);
+    return describeNamed(newest, reference, pinned);
   }
   if (image !== null && isCounted(!isFromRegistry(image, reference))) {
-    return toDistribution(image, reference);
+    return toDistribution(image, reference, pinned);
   }
   const pinnedImage = scope === "any" && reference.digest === null ? pinned(name) : null;
   return pinnedImage && describePin(pinnedImage.digest, pinnedImage.platforms);
 }
 
-function describeNamed({ pin, id }: NamedImage, reference: Reference): Distribution {
-  return describePin(pin?.digest ?? reference.digest ?? id, pin ? [pin.platform] : []);
+type FindPins = ImageResolverOptions["pinned"];
+
+function describeNamed(image: NamedImage, reference: Reference, pinned: FindPins): Distribution {
+  const { pin, id, isOwn } = image;
+  const digest = pin?.digest ?? reference.digest ?? id;
+  return describePin(
+    isOwn ? keepDigest(id, digest, reference, pinned) : digest,
+    pin ? [pin.platform] : [],
+  );
 }
 
-function toDistribution(image: Image, reference: Reference): Distribution {
-  const { digest, platform } = getPin(image, reference);
-  return describePin(digest, [platform]);
+function toDistribution(image: Image, reference: Reference, pinned: FindPins): Distribution {
+  const isOwn = !isFromRegistry(image, reference);
+  const { id, createdAt } = image;
+  return describeNamed({ id, createdAt, isOwn, pin: getPin(image, reference) }, reference, pinned);
+}
+
+/**
+ * Returns the digest by which the services already pin this image. Managers know one image by
+ * different digests, depending on how it arrived, and another digest would replace the tasks.
+ */
+function keepDigest(id: string, digest: string, reference: Reference, pinned: FindPins): string {
+  const pins = reference.digest === null ? pinned(familiarReference(reference)) : null;
+  const same = [...(pins?.imageIds ?? [])].flatMap(([one, imageId]) => (imageId === id ? one : []));
+  return same.includes(digest) ? digest : (same[0] ?? digest);
 }
 
 function describePin(digest: string, platforms: PinnedImage["platforms"]): Distribution {

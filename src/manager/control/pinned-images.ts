@@ -5,12 +5,15 @@
 import type { Service } from "../../model/service.ts";
 import { listStepImages } from "../../model/service-images.ts";
 import type { View } from "../../store/types.ts";
+import { isAvailable } from "../common/image-shortages.ts";
 
 export interface PinnedImage {
   readonly digest: string;
   readonly platforms: readonly { readonly os: string; readonly architecture: string }[];
   /** Set if other services or steps pin the tag to another digest. */
   readonly isAmbiguous?: true;
+  /** Maps each digest that pins the tag to the ID of its image, if the swarm has that image itself. */
+  readonly imageIds?: ReadonlyMap<string, string>;
 }
 
 /**
@@ -35,5 +38,15 @@ export function pinnedImage(view: View, name: string): PinnedImage | null {
   // A service records only the platforms of its own image.
   const platforms = newest.image === container.image ? (placement?.platforms ?? []) : [];
   const digest = newest.image.slice(prefix.length);
-  return { digest, platforms, ...(pins.size > 1 && { isAmbiguous: true }) };
+  const imageIds = new Map<string, string>();
+  for (const pin of [...pins].sort()) {
+    const row = view.table("imageCopies").get(pin);
+    if (row && isAvailable(view, row)) imageIds.set(pin.slice(prefix.length), row.imageId);
+  }
+  return {
+    digest,
+    platforms,
+    ...(pins.size > 1 && { isAmbiguous: true }),
+    ...(imageIds.size > 0 && { imageIds }),
+  };
 }
