@@ -140,13 +140,16 @@ test("a new copy of the swarm's own base image causes a build, and its removal d
     await swarm.docker(m2, "build", "-q", "-t", "ourbase:1", project.path("base"));
   };
   await buildBase(1);
-  await provideApp();
-  expect((await provideApp()).output).toBe("");
-  await buildBase(2);
   const { references } = await provideApp();
-  expect(await run(m1, references[0], "cat /copy")).toBe("2");
+  const unchanged = { references, areNew: [false], output: "" };
+  expect(await provideApp()).toEqual(unchanged);
+  await swarm.docker(m2, "tag", "ourbase:1", "ourbase:first");
+  await buildBase(2);
+  expect(await run(m1, (await provideApp()).references[0], "cat /copy")).toBe("2");
+  await swarm.docker(m2, "tag", "ourbase:first", "ourbase:1");
+  expect(await provideApp()).toEqual(unchanged);
   await swarm.docker(m2, "image", "rm", "ourbase:1");
-  expect(await provideApp()).toEqual({ references, areNew: [false], output: "" });
+  expect(await provideApp()).toEqual(unchanged);
 });
 
 test("stacks share neither cached steps nor cache mounts", async () => {

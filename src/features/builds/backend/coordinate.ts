@@ -27,7 +27,7 @@ import { checkJob, findCacheScope, mayUseHostNetwork } from "../control/rights.t
 import { computeImageKey, digestDefinition } from "../digests.ts";
 import type { BaseImageQuery, BaseImageReply, BuildJob, ClientMessage } from "../model/messages.ts";
 import { toWarning, withoutOwnBases } from "../model/messages.ts";
-import { findImages, holdImage, type NodeChannel, type Nodes } from "./holders.ts";
+import { findImages, holdImage, moveKey, type NodeChannel, type Nodes } from "./holders.ts";
 import { receiveMasked } from "./masked-builder.ts";
 
 export interface BaseImageHost {
@@ -106,6 +106,9 @@ export async function coordinateBuild(
     );
     const keys = [...new Set(sourceKeys), resultKey];
     await holdImage(nodes, { ...image, name, keys }, [], signal);
+    const [key, keyWithoutBases] = sourceKeys;
+    if (keyWithoutBases !== undefined && keyWithoutBases !== key)
+      await moveKey(nodes, { ...image, name }, keyWithoutBases, signal);
     return { imageId: image.imageId, isNew: earlier === null };
   } catch (error) {
     if (error instanceof NoRoom && architecture !== null) {

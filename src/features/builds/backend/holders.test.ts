@@ -7,7 +7,7 @@ import { currentLevel } from "../../../model/feature-level.ts";
 import { insertRow } from "../../../store/actions.ts";
 import { Channel } from "../channel.ts";
 import type { NodeReply, NodeRequest } from "../model/messages.ts";
-import { findImages, holdImage, type Nodes } from "./holders.ts";
+import { findImages, holdImage, moveKey, type Nodes } from "./holders.ts";
 
 const { signal } = new AbortController();
 const image = { name: "shop_web", imageId: "sha256:new", keys: ["key"], holders: ["w1"] };
@@ -83,4 +83,13 @@ test("a single copy is a failure that names each manager's reason", async () => 
   await expect(holdImage(nodes, image, [], signal)).rejects.toThrow(
     "could not be stored on 2 nodes: node m2: the disk is full; node m3: no answer",
   );
+});
+
+test("a key is moved only on the nodes where it names another image", async () => {
+  const found = (id: string | null) =>
+    ({ type: "found", images: [id === null ? null : { id, createdAt: 1 }] }) as const;
+  const replies = { m1: found(image.imageId), m2: found("other"), m3: found(null), m4: null };
+  const { nodes, asked } = createNodes(replies);
+  await moveKey(nodes, image, "key", signal);
+  expect(asked.toSorted()).toEqual(["m1", "m2", "m2", "m3", "m4"]);
 });

@@ -111,6 +111,29 @@ export async function holdImage(
   );
 }
 
+/**
+ * Points a key at the image on each node where it names another one, which a lookup could prefer as
+ * the newer. A node that fails keeps its key until the next call.
+ */
+export async function moveKey(
+  nodes: Nodes,
+  image: HeldImage & { readonly name: string },
+  key: string,
+  signal: AbortSignal,
+): Promise<void> {
+  const move = async (node: Node) => {
+    const [found] = await findOn(nodes, node, [key], signal);
+    if (!found || found.id === image.imageId) return;
+    try {
+      await ask(nodes, node, { ...image, type: "hold", keys: [key] }, copyMsMax, signal);
+    } catch (error) {
+      signal.throwIfAborted();
+      if (!(error instanceof ShoalError)) throw error;
+    }
+  };
+  await Promise.all(listHolders(nodes.view()).map(move));
+}
+
 async function findOn(nodes: Nodes, node: Node, keys: readonly string[], signal: AbortSignal) {
   try {
     const reply = await ask(nodes, node, { type: "find", keys }, findMsMax, signal);

@@ -14,7 +14,7 @@ import type { ClientMessage, ImageLookup } from "../model/messages.ts";
 import { readJob } from "../model/read-messages.ts";
 import type { BuildLogs } from "../node/build-logs.ts";
 import { type BaseImageHost, coordinateBuild } from "./coordinate.ts";
-import { connectNodes, findImages, holdImage, type NodeDialer } from "./holders.ts";
+import { connectNodes, findImages, holdImage, moveKey, type NodeDialer } from "./holders.ts";
 import { listBuilds } from "./list-builds.ts";
 
 /** The time in which a client must describe its build. */
@@ -45,11 +45,13 @@ export function createSourceImageBackend(
       for (const query of queries) checkSource(user, stack, query);
       const { nodes } = await open(stack);
       const sources = queries.map((query) => {
-        const { name, kind, digest } = query;
+        const { name, kind, digest, digestWithoutBases } = query;
         try {
           const architecture =
             kind === "files" ? null : findArchitecture(nodes.view(), user, query);
-          return { name, architecture, key: computeImageKey(stack, kind, architecture, digest) };
+          const toKey = (one: string) => computeImageKey(stack, kind, architecture, one);
+          const keyWithoutBases = digestWithoutBases && toKey(digestWithoutBases);
+          return { name, architecture, key: toKey(digest), keyWithoutBases };
         } catch (error) {
           if (!(error instanceof ShoalError)) throw error;
           throw failure(error.code, say`building ${name}: ${error.advice}`, error);
@@ -58,10 +60,12 @@ export function createSourceImageBackend(
       const keys = sources.map(({ key }) => key);
       const images = await findImages(nodes, keys, signal);
       const lookups: ImageLookup[] = [];
-      for (const [index, { name, key, architecture }] of sources.entries()) {
+      for (const [index, { name, key, keyWithoutBases, architecture }] of sources.entries()) {
         const image = images[index] ?? null;
         if (image !== null)
           await holdImage(nodes, { ...image, name, keys: [key] }, image.holders, signal);
+        if (image !== null && keyWithoutBases)
+          await moveKey(nodes, { ...image, name }, keyWithoutBases, signal);
         lookups.push({ key, architecture, imageId: image?.imageId ?? null });
       }
       return lookups;

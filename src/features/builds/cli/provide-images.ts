@@ -12,7 +12,14 @@ import { parseReference } from "../../../specs/image/reference.ts";
 import { ChannelClosed, RetryableFailure } from "../channel.ts";
 import { digestDefinition } from "../digests.ts";
 import { privatePathsMax } from "../model/limits.ts";
-import type { BuildJob, ImageDefinition, ImageLookup, ImageQuery } from "../model/messages.ts";
+import {
+  type BuildJob,
+  type ImageDefinition,
+  type ImageLookup,
+  type ImageQuery,
+  withoutOwnBases,
+} from "../model/messages.ts";
+import { writeQueries } from "../model/read-messages.ts";
 import type { ImageSource, ProvidedImage, ProvideOptions } from "../model/source.ts";
 import { findOwnBases, type OwnBases } from "./own-bases.ts";
 import { type PreparedSource, prepareSource } from "./prepare-source.ts";
@@ -156,7 +163,7 @@ class Provision {
   async #lookUp(sources: readonly ImageQuery[]): Promise<readonly ImageLookup[]> {
     for (const query of sources) this.#queries.set(query.name, query);
     const path = `/shoal/v1/stacks/${encodeURIComponent(this.#options.stack)}/images`;
-    const options = { body: { sources }, signal: this.#cli.signal };
+    const options = { body: writeQueries(sources), signal: this.#cli.signal };
     try {
       const engine = this.#cli.engine();
       return (await engine.unversionedJson<{ images: ImageLookup[] }>("POST", path, options))
@@ -186,8 +193,11 @@ class Provision {
 
   #toQuery(prepared: PreparedSource): ImageQuery {
     const { source } = prepared;
-    const digest = digestDefinition(this.#define(prepared));
-    return { ...toTarget(source), kind: source.kind, digest };
+    const definition = this.#define(prepared);
+    const digest = digestDefinition(definition);
+    const digestWithoutBases = digestDefinition(withoutOwnBases(definition));
+    const query = { ...toTarget(source), kind: source.kind, digest };
+    return digestWithoutBases === digest ? query : { ...query, digestWithoutBases };
   }
 
   #toJob(prepared: PreparedSource, lostNodes: readonly string[]): BuildJob {

@@ -54,6 +54,8 @@ export interface ImageQuery extends ImageTarget {
   readonly kind: ImageDefinition["kind"];
   /** The digest of the definition. */
   readonly digest: string;
+  /** The digest that the definition would have without the swarm's own base images, if it has any. */
+  readonly digestWithoutBases?: string;
 }
 
 export interface ImageLookup {

@@ -94,9 +94,21 @@ export function defineFiles(context: ContextDefinition): ImageDefinition {
 }
 
 export function readQueries(body: unknown): readonly ImageQuery[] {
-  const queries = isRecord(body) ? body["sources"] : null;
-  if (list(query, sourcesMax)(queries)) return queries as readonly ImageQuery[];
-  throw failure("invalid", `looking up images: expected a list of at most ${sourcesMax} sources`);
+  const { sources, withoutBases = {} } = isRecord(body) ? body : {};
+  if (!list(query, sourcesMax)(sources) || !map(digest)(withoutBases))
+    throw failure("invalid", `looking up images: expected a list of at most ${sourcesMax} sources`);
+  return (sources as readonly ImageQuery[]).map((one) => {
+    const digestWithoutBases = (withoutBases as Readonly<Record<string, string>>)[one.digest];
+    return digestWithoutBases === undefined ? one : { ...one, digestWithoutBases };
+  });
+}
+
+/** `digestWithoutBases` goes beside the sources, because earlier releases refuse it among their fields. */
+export function writeQueries(queries: readonly ImageQuery[]): object {
+  return {
+    sources: queries.map(({ digestWithoutBases: _, ...source }) => source),
+    withoutBases: Object.fromEntries(queries.map((one) => [one.digest, one.digestWithoutBases])),
+  };
 }
 
 export function readJob(message: unknown): BuildJob {

@@ -141,6 +141,7 @@ export async function resolveBaseImage(
     const relayed = supply.needsRelay(error) ? await ask({ ...query, isRelayed: true }) : null;
     if (relayed?.imageId) return await fetchFromManagers(relayed.imageId);
     if (!(error instanceof ShoalError) || signal.aborted) throw error;
-    throw failure(error.code, say`pulling the base image ${name}: ${error.advice}`, error);
+    const hint = name.includes("/") ? "" : "; if no registry has this image, load it on a manager";
+    throw failure(error.code, say`pulling the base image ${name}: ${error.advice}${hint}`, error);
   }
 }

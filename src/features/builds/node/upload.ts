@@ -39,7 +39,12 @@ export async function receiveSource(
   const neededBytes = missingBytes + 2 * (totalBytes + entries.length * blockBytes);
   await removeEarlierUploads(upload, neededBytes);
   const space = await upload.makeRoom(neededBytes);
-  requireRoom(space, neededBytes, "the source", "leave files out with .dockerignore, or ");
+  requireRoom(
+    space,
+    neededBytes,
+    "the source, with its copies in the context and the image,",
+    "leave files out with .dockerignore, or ",
+  );
   const count = entries.filter(([, kind]) => kind === "file" || kind === "executable").length;
   await channel.send({
     type: "notice",
