@@ -230,7 +230,10 @@ test("a deployer builds through the users' listener, on a worker and within its 
 
   // The names of the admin's stack team_admin are also valid names in team.
   const sources = [project.build("team_admin_a"), project.files("team_admin_files.conf", ["file"])];
+  // Only a node that has fetched an image lists it by name and digest.
+  await shoal("swarm", "update", "--build-constraint-add", "node.role==worker");
   await get(project, sources, { stack: "team_admin" });
+  await shoal("swarm", "update", "--build-constraint-rm", "node.role==worker");
   const list = ["images", "--digests", "--format={{.Repository}}@{{.Digest}}"];
   const names = (await swarm.docker(m1, ...list)).match(/^team_admin_a@sha256.*/gm) ?? [];
   expect(names).toHaveLength(1);
