@@ -9,11 +9,10 @@ import { Readable } from "node:stream";
 import { epoch, type World } from "../../sim/world.ts";
 import { systemClock } from "../../src/io/host/system-clock.ts";
 
-/** These take the same arguments as their synchronous forms. */
-const operations = [
-  ...["access", "chmod", "lstat", "mkdir", "readFile", "readdir", "realpath", "rename", "rm"],
-  ...["rmdir", "stat", "statfs", "unlink", "writeFile"],
-] as const;
+/** The operations that have a synchronous form with the same arguments and result. */
+const operations = Object.keys(promises).filter(
+  (name) => name !== "glob" && typeof Reflect.get(fs, `${name}Sync`) === "function",
+);
 
 /** Returns the function that restores the real runtime. */
 export function simulateRuntime(world: World): () => void {
