@@ -12,6 +12,8 @@ const pieceLengthMax = 32;
 const settings: readonly RegExp[] = [/=(.*)/, /:\s(.*)/, /^-\s(.*)/, /\bpassword\s+(\S+)/];
 /** An item of a YAML collection on one line, such as `[a, b]` or `{key: value}`. */
 const flowItem = /(?:[^[\]{},:]|:(?!\s))+(:\s)?/g;
+/** The anchor, the tag and the dashes of nested lists that precede a value in YAML. */
+const yamlPrefix = /^\s*(?:(?:[&!]\S*|-)\s+){1,8}/;
 /** A string of JSON. A colon follows the name of a field, and no value. */
 const jsonString = /"([^"\\]*(?:\\.[^"\\]*)*)"?(\s?:)?/g;
 const tableSize: number = 1 << 22;
@@ -126,15 +128,24 @@ function* listValues(secret: string): Generator<string> {
 
 function* listSettings(line: string): Generator<string> {
   for (const [, value = "", colon] of line.matchAll(jsonString))
-    if (colon === undefined) yield* [value, value.replace(/\\(["\\/])/g, "$1")];
+    if (colon === undefined) yield* [value, unescapeString(value)];
+  // An item of a YAML collection that spans several lines.
+  yield /^[^\s:=]*?(?=\s?[,\]]$)/.exec(line)?.[0] ?? "";
   for (const pattern of settings) {
     const value = pattern.exec(line)?.[1] ?? "";
-    const [withoutComment = ""] = value.split(/\s#/, 1);
-    yield* [value, withoutComment];
+    const [withoutComment = ""] = value.split(/\s[#;]/, 1);
+    yield* [value, withoutComment, withoutComment.replace(yamlPrefix, "").replaceAll("''", "'")];
     if (!/^\s*[[{]/.test(value)) continue;
     for (const [item, colon] of withoutComment.matchAll(flowItem))
       if (colon === undefined) yield item;
   }
+}
+
+/** Reads the escapes of JSON, and those of a shell's double quotes. */
+function unescapeString(value: string): string {
+  return value.replace(/\\(?:u([\da-f]{4})|(["\\/$`]))/gi, (_match, code, character) =>
+    code === undefined ? character : String.fromCharCode(Number.parseInt(code, 16)),
+  );
 }
 
 function* splitValues(values: Iterable<string>): Generator<string> {
