@@ -130,6 +130,24 @@ const statusesOf = (lines: readonly PullProgress[], id: string) => [
 ];
 
 describe("pull", () => {
+  test("asks the source about an image ID whose configuration another pull has stored", async () => {
+    const source = new TestSource();
+    const layer = await layerOf("a", randomBytes(9));
+    source.tags.set("1", await source.image([layer]));
+    const [id = ""] = source.blobs.keys();
+    const [reached, released] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+    source.onBlob = async (digest) => {
+      if (digest === id) return;
+      reached.resolve();
+      await released.promise;
+    };
+    const first = pull(source);
+    await reached.promise;
+    await expect(pull(new TestSource(), `a@${id}`)).rejects.toMatchObject({ code: "not-found" });
+    released.resolve();
+    await first;
+  });
+
   test("selects the platform from an index, prints Docker's progress, records both names and keeps the original blobs", async () => {
     const source = new TestSource();
     const [below, above] = [

@@ -5,7 +5,7 @@
 
 import { usableBytes } from "../../../io/files/disk-full.ts";
 import type { Clock } from "../../../lib/clock.ts";
-import { failure } from "../../../lib/errors.ts";
+import { failure, ShoalError } from "../../../lib/errors.ts";
 import { requireRoom } from "../../../model/disk-reserve.ts";
 import { configBytesMax } from "../../../specs/dockerfile/image-size.ts";
 import { type ConfigFile, parseConfig } from "../../../specs/image/config.ts";
@@ -117,6 +117,16 @@ interface FoundManifest {
   readonly manifests: readonly Digest[];
 }
 
+function isManifest(bytes: Uint8Array): boolean {
+  try {
+    manifestKind(bytes, "", "the blob");
+    return true;
+  } catch (error) {
+    if (!(error instanceof ShoalError)) throw error;
+    return false;
+  }
+}
+
 /** Follows indexes to the manifest that matches the platform. */
 async function findManifest(
   { catalog: { content }, hold }: PullContext,
@@ -128,9 +138,11 @@ async function findManifest(
   const manifests: Digest[] = [];
   let currentReference = tagOrDigest;
   for (let depth = 0; depth <= indexDepthMax; depth++) {
-    const isStored = content.has(currentReference);
+    const stored = content.has(currentReference) ? await content.get(currentReference) : null;
+    // While another pull fetches an image, its ID names the stored configuration.
+    const isStored = stored !== null && isManifest(stored);
     const { bytes, mediaType } = isStored
-      ? { bytes: await content.get(currentReference), mediaType: "" }
+      ? { bytes: stored, mediaType: "" }
       : await fetchManifest(source, currentReference, signal);
     const digest = computeDigest(bytes);
     if (currentReference.startsWith("sha256:") && currentReference !== digest) {
