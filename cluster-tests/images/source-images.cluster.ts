@@ -132,12 +132,12 @@ END
 test("a new copy of the swarm's own base image causes a build, and its removal does not", async () => {
   const project = new TestProject({ Dockerfile: "FROM ourbase:1\nRUN cp /version /copy\n" });
   const provideApp = () => get(project, [project.build("shop_based")]);
-  const buildBase = async (version: number) => {
+  const buildBase = async (version: number, node = m2) => {
     project.write({
       "base/Dockerfile": "FROM busybox\nCOPY version /",
       "base/version": `${version}`,
     });
-    await swarm.docker(m2, "build", "-q", "-t", "ourbase:1", project.path("base"));
+    await swarm.docker(node, "build", "-q", "-t", "ourbase:1", project.path("base"));
   };
   await buildBase(1);
   const { references } = await provideApp();
@@ -146,6 +146,14 @@ test("a new copy of the swarm's own base image causes a build, and its removal d
   await swarm.docker(m2, "tag", "ourbase:1", "ourbase:first");
   await buildBase(2);
   expect(await run(m1, (await provideApp()).references[0], "cat /copy")).toBe("2");
+  await swarm.docker(m2, "tag", "ourbase:first", "ourbase:1");
+  expect(await provideApp()).toEqual(unchanged);
+  // Only an older image of the name remains.
+  await buildBase(3, m1);
+  const third = { ...unchanged, references: (await provideApp()).references };
+  expect(await run(m1, third.references[0], "cat /copy")).toBe("3");
+  await swarm.docker(m1, "image", "rm", "ourbase:1");
+  expect(await provideApp()).toEqual(third);
   await swarm.docker(m2, "tag", "ourbase:first", "ourbase:1");
   expect(await provideApp()).toEqual(unchanged);
   await swarm.docker(m2, "image", "rm", "ourbase:1");

@@ -70,7 +70,7 @@ export interface CollectableImages {
    * just built it, and it becomes collectable like a fetched one.
    */
   addSourceKeys(id: string, keys: readonly string[], isBuilt: boolean): Promise<void>;
-  /** Records when the image got one of its tags on another node. */
+  /** Records when the image got one of its tags on another node, or when its base images got theirs. */
   setTagTime(id: string, tag: string, time: number): Promise<void>;
   /** Withdraws an image from the current round. Returns its ID, or null if this node lacks it. */
   keep(reference: string): string | null;

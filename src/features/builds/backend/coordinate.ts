@@ -10,7 +10,6 @@ import { rulesVersion } from "../../../specs/dockerfile/rules.ts";
 import { isDigest } from "../../../specs/image/content-store.ts";
 import { parseReference } from "../../../specs/image/reference.ts";
 import type { View } from "../../../store/types.ts";
-import type { NamedImage } from "../../../wire/session.ts";
 import { findBuildNamespace } from "../../access/control/build-namespace.ts";
 import { mayUseOwnImage } from "../../access/control/image-rights.ts";
 import type { UserSpec } from "../../access/model/user.ts";
@@ -25,16 +24,21 @@ import {
 } from "../control/nodes.ts";
 import { checkJob, findCacheScope, mayUseHostNetwork } from "../control/rights.ts";
 import { computeImageKey, digestDefinition } from "../digests.ts";
-import type { BaseImageQuery, BaseImageReply, BuildJob, ClientMessage } from "../model/messages.ts";
-import { toWarning, withoutOwnBases } from "../model/messages.ts";
-import { findImages, holdImage, moveKey, type NodeChannel, type Nodes } from "./holders.ts";
+import type {
+  BaseImageQuery,
+  BaseImageReply,
+  BuildJob,
+  ClientMessage,
+  ImageDefinition,
+} from "../model/messages.ts";
+import { listOwnBases, toWarning, withoutOwnBases } from "../model/messages.ts";
+import { findImages, holdImage, type NodeChannel, type Nodes } from "./holders.ts";
 import { receiveMasked } from "./masked-builder.ts";
+import { findLastNaming, type ImageNames, recordLatest } from "./own-bases.ts";
 
-export interface BaseImageHost {
+export interface BaseImageHost extends ImageNames {
   /** Returns the names under which this node reaches the built-in registry. */
   listRegistryHosts(view: View): readonly string[];
-  /** Looks up a name on the managers. */
-  findImage(name: string, platform: string, signal: AbortSignal): Promise<NamedImage | null>;
   /** Pulls an image into this node's store without tagging it, and returns its ID. */
   pullImage(
     image: Pick<BaseImageQuery, "name" | "platform">,
@@ -101,14 +105,16 @@ export async function coordinateBuild(
       await report(build, toWarning(text));
     }
     // If the swarm loses its copy of a base image, the unchanged source still finds its latest image.
-    const sourceKeys = [definition, withoutOwnBases(definition)].map((one) =>
-      computeImageKey(stack, kind, architecture, digestDefinition(one), version),
-    );
-    const keys = [...new Set(sourceKeys), resultKey];
+    const toKey = (one: ImageDefinition) =>
+      computeImageKey(stack, kind, architecture, digestDefinition(one), version);
+    const keyWithoutBases = toKey(withoutOwnBases(definition));
+    const keys = [...new Set([toKey(definition), keyWithoutBases, resultKey])];
     await holdImage(nodes, { ...image, name, keys }, [], signal);
-    const [key, keyWithoutBases] = sourceKeys;
-    if (keyWithoutBases !== undefined && keyWithoutBases !== key)
-      await moveKey(nodes, { ...image, name }, keyWithoutBases, signal);
+    const tags = listOwnBases(definition);
+    if (tags.length > 0) {
+      const namedAt = await findLastNaming(build.host, tags, architecture, signal);
+      await recordLatest(nodes, { ...image, name }, { key: keyWithoutBases, namedAt }, signal);
+    }
     return { imageId: image.imageId, isNew: earlier === null };
   } catch (error) {
     if (error instanceof NoRoom && architecture !== null) {

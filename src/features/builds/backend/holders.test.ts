@@ -7,7 +7,8 @@ import { currentLevel } from "../../../model/feature-level.ts";
 import { insertRow } from "../../../store/actions.ts";
 import { Channel } from "../channel.ts";
 import type { NodeReply, NodeRequest } from "../model/messages.ts";
-import { findImages, holdImage, moveKey, type Nodes } from "./holders.ts";
+import { findImages, holdImage, type Nodes } from "./holders.ts";
+import { findImageOfLostBase, recordLatest } from "./own-bases.ts";
 
 const { signal } = new AbortController();
 const image = { name: "shop_web", imageId: "sha256:new", keys: ["key"], holders: ["w1"] };
@@ -85,11 +86,27 @@ test("a single copy is a failure that names each manager's reason", async () => 
   );
 });
 
-test("a key is moved only on the nodes where it names another image", async () => {
-  const found = (id: string | null) =>
-    ({ type: "found", images: [id === null ? null : { id, createdAt: 1 }] }) as const;
-  const replies = { m1: found(image.imageId), m2: found("other"), m3: found(null), m4: null };
-  const { nodes, asked } = createNodes(replies);
-  await moveKey(nodes, image, "key", signal);
-  expect(asked.toSorted()).toEqual(["m1", "m2", "m2", "m3", "m4"]);
+const indexed = (id: string | null, basesNamedAt = 5) =>
+  ({ type: "found", images: [id === null ? null : { id, createdAt: 1, basesNamedAt }] }) as const;
+
+test("the latest image is recorded only on the nodes that have another record", async () => {
+  const { nodes, asked } = createNodes({
+    m1: indexed(image.imageId),
+    m2: indexed("other"),
+    m3: indexed(null),
+    m4: null,
+    m5: indexed(image.imageId, 4),
+  });
+  await recordLatest(nodes, image, { key: "key", namedAt: 5 }, signal);
+  expect(asked.toSorted()).toEqual(["m1", "m2", "m2", "m3", "m4", "m5", "m5"]);
+});
+
+test.each([
+  [4, "latest"],
+  [5, undefined],
+  [6, undefined],
+])("with base images named at %i, the image that stays is %s", async (namedAt, expected) => {
+  const { nodes } = createNodes({ m1: indexed("latest"), w1: indexed("latest", 9) });
+  const kept = await findImageOfLostBase(nodes, { key: "key", namedAt }, signal);
+  expect(kept?.imageId).toBe(expected);
 });

@@ -7,7 +7,7 @@ import type { Node } from "../../../model/node.ts";
 import type { Store, View } from "../../../store/types.ts";
 import { Channel, fromFailed } from "../channel.ts";
 import { listHolders, nameNode, planHolders } from "../control/nodes.ts";
-import type { BaseImageReply, NodeReply, NodeRequest } from "../model/messages.ts";
+import type { BaseImageReply, IndexedImage, NodeReply, NodeRequest } from "../model/messages.ts";
 
 /** A manager that takes longer counts as not having the images. */
 export const findMsMax = 5_000;
@@ -26,6 +26,8 @@ export interface HeldImage {
   readonly imageId: string;
   /** The IDs of the nodes that have it. */
   readonly holders: readonly string[];
+  /** When a base image of the source last got its name, if the key records that. */
+  readonly basesNamedAt?: number;
 }
 
 export interface NodeDialer {
@@ -68,8 +70,13 @@ export async function findImages(
       .filter(({ node }) => node.manager !== null)
       .sort((a, b) => b.createdAt - a.createdAt || (a.id < b.id ? -1 : 1));
     if (newest === undefined) return null;
-    const holders = copies.filter(({ id }) => id === newest.id).map(({ node }) => node.id);
-    return { imageId: newest.id, holders };
+    const same = copies.filter(({ id }) => id === newest.id);
+    const times = same.flatMap(({ node, basesNamedAt }) => (node.manager && basesNamedAt) ?? []);
+    return {
+      imageId: newest.id,
+      holders: same.map(({ node }) => node.id),
+      ...(times.length > 0 && { basesNamedAt: Math.max(...times) }),
+    };
   });
 }
 
@@ -111,30 +118,12 @@ export async function holdImage(
   );
 }
 
-/**
- * Points a key at the image on each node where it names another one, which a lookup could prefer as
- * the newer. A node that fails keeps its key until the next call.
- */
-export async function moveKey(
+export async function findOn(
   nodes: Nodes,
-  image: HeldImage & { readonly name: string },
-  key: string,
+  node: Node,
+  keys: readonly string[],
   signal: AbortSignal,
-): Promise<void> {
-  const move = async (node: Node) => {
-    const [found] = await findOn(nodes, node, [key], signal);
-    if (!found || found.id === image.imageId) return;
-    try {
-      await ask(nodes, node, { ...image, type: "hold", keys: [key] }, copyMsMax, signal);
-    } catch (error) {
-      signal.throwIfAborted();
-      if (!(error instanceof ShoalError)) throw error;
-    }
-  };
-  await Promise.all(listHolders(nodes.view()).map(move));
-}
-
-async function findOn(nodes: Nodes, node: Node, keys: readonly string[], signal: AbortSignal) {
+): Promise<readonly (IndexedImage | null)[]> {
   try {
     const reply = await ask(nodes, node, { type: "find", keys }, findMsMax, signal);
     return reply.type === "found" ? reply.images : [];

@@ -14,8 +14,9 @@ import type { ClientMessage, ImageLookup } from "../model/messages.ts";
 import { readJob } from "../model/read-messages.ts";
 import type { BuildLogs } from "../node/build-logs.ts";
 import { type BaseImageHost, coordinateBuild } from "./coordinate.ts";
-import { connectNodes, findImages, holdImage, moveKey, type NodeDialer } from "./holders.ts";
+import { connectNodes, findImages, holdImage, type NodeDialer } from "./holders.ts";
 import { listBuilds } from "./list-builds.ts";
+import { findImageOfLostBase, findLastNaming, recordLatest } from "./own-bases.ts";
 
 /** The time in which a client must describe its build. */
 const jobMsMax = 300_000;
@@ -43,15 +44,15 @@ export function createSourceImageBackend(
     async find(stack, queries, signal) {
       checkStack(user, stack);
       for (const query of queries) checkSource(user, stack, query);
-      const { nodes } = await open(stack);
+      const { host, nodes } = await open(stack);
       const sources = queries.map((query) => {
-        const { name, kind, digest, digestWithoutBases } = query;
+        const { name, kind, digest, ownBases } = query;
         try {
           const architecture =
             kind === "files" ? null : findArchitecture(nodes.view(), user, query);
           const toKey = (one: string) => computeImageKey(stack, kind, architecture, one);
-          const keyWithoutBases = digestWithoutBases && toKey(digestWithoutBases);
-          return { name, architecture, key: toKey(digest), keyWithoutBases };
+          const own = ownBases && { tags: ownBases.tags, key: toKey(ownBases.digestWithout) };
+          return { name, architecture, key: toKey(digest), own };
         } catch (error) {
           if (!(error instanceof ShoalError)) throw error;
           throw failure(error.code, say`building ${name}: ${error.advice}`, error);
@@ -60,12 +61,18 @@ export function createSourceImageBackend(
       const keys = sources.map(({ key }) => key);
       const images = await findImages(nodes, keys, signal);
       const lookups: ImageLookup[] = [];
-      for (const [index, { name, key, keyWithoutBases, architecture }] of sources.entries()) {
-        const image = images[index] ?? null;
-        if (image !== null)
-          await holdImage(nodes, { ...image, name, keys: [key] }, image.holders, signal);
-        if (image !== null && keyWithoutBases)
-          await moveKey(nodes, { ...image, name }, keyWithoutBases, signal);
+      for (const [index, { name, key, own, architecture }] of sources.entries()) {
+        const bases = own && {
+          key: own.key,
+          namedAt: await findLastNaming(host, own.tags, architecture, signal),
+        };
+        const kept = bases && (await findImageOfLostBase(nodes, bases, signal));
+        const image = kept ?? images[index] ?? null;
+        if (image !== null) {
+          const keys = [kept && bases ? bases.key : key];
+          await holdImage(nodes, { ...image, name, keys }, image.holders, signal);
+          if (bases && !kept) await recordLatest(nodes, { ...image, name }, bases, signal);
+        }
         lookups.push({ key, architecture, imageId: image?.imageId ?? null });
       }
       return lookups;

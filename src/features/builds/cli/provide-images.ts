@@ -17,6 +17,7 @@ import {
   type ImageDefinition,
   type ImageLookup,
   type ImageQuery,
+  listOwnBases,
   withoutOwnBases,
 } from "../model/messages.ts";
 import { writeQueries } from "../model/read-messages.ts";
@@ -194,10 +195,11 @@ class Provision {
   #toQuery(prepared: PreparedSource): ImageQuery {
     const { source } = prepared;
     const definition = this.#define(prepared);
-    const digest = digestDefinition(definition);
-    const digestWithoutBases = digestDefinition(withoutOwnBases(definition));
-    const query = { ...toTarget(source), kind: source.kind, digest };
-    return digestWithoutBases === digest ? query : { ...query, digestWithoutBases };
+    const query = { ...toTarget(source), kind: source.kind, digest: digestDefinition(definition) };
+    const tags = listOwnBases(definition);
+    if (tags.length === 0) return query;
+    const digestWithout = digestDefinition(withoutOwnBases(definition));
+    return { ...query, ownBases: { tags, digestWithout } };
   }
 
   #toJob(prepared: PreparedSource, lostNodes: readonly string[]): BuildJob {

@@ -28,6 +28,8 @@ export const mainContext = "";
  * copy changes the definition. No Dockerfile can name it, and nodes of all releases ignore it.
  */
 export const ownBasePrefix = "own base ";
+/** A manager looks up only this many of a source's own base images to see whether one is lost. */
+export const ownBasesMax = 32;
 
 /** Everything that decides the content of an image, apart from its platform and the images of registries. */
 export interface ImageDefinition
@@ -47,6 +49,13 @@ export function withoutOwnBases(definition: ImageDefinition): ImageDefinition {
   return { ...definition, contexts: Object.fromEntries(named) };
 }
 
+export function listOwnBases({ contexts }: ImageDefinition): readonly string[] {
+  return Object.keys(contexts)
+    .filter((name) => name.startsWith(ownBasePrefix))
+    .map((name) => name.slice(ownBasePrefix.length))
+    .slice(0, ownBasesMax);
+}
+
 /** The nodes that run an image. */
 export type ImageTarget = Pick<BuildSource, "name" | "platform" | "constraints">;
 
@@ -54,8 +63,8 @@ export interface ImageQuery extends ImageTarget {
   readonly kind: ImageDefinition["kind"];
   /** The digest of the definition. */
   readonly digest: string;
-  /** The digest that the definition would have without the swarm's own base images, if it has any. */
-  readonly digestWithoutBases?: string;
+  /** The swarm's own base images, and the digest that the definition would have without them. */
+  readonly ownBases?: { readonly tags: readonly string[]; readonly digestWithout: string };
 }
 
 export interface ImageLookup {
@@ -144,6 +153,7 @@ export type NodeRequest =
       readonly keys: readonly string[];
       /** The IDs of nodes that have the image. */
       readonly holders: readonly string[];
+      readonly basesNamedAt?: number;
     }
   | {
       readonly type: "build";
@@ -164,6 +174,8 @@ export type NodeRequest =
 export interface IndexedImage {
   readonly id: string;
   readonly createdAt: number;
+  /** When a base image of the source last got its name, if the key records that. */
+  readonly basesNamedAt?: number;
 }
 
 /** A node's question about a base image. With `isRelayed`, the manager pulls it for the node. */

@@ -9,6 +9,7 @@ import {
   type ImageDefinition,
   type ImageQuery,
   mainContext,
+  ownBasesMax,
 } from "./messages.ts";
 
 type Check = (value: unknown) => boolean;
@@ -48,6 +49,7 @@ function record(fields: Readonly<Record<string, Check>>): Check {
 const target = { name: text, platform: either(text, oneOf(null)), constraints: list(text, 100) };
 const kind = oneOf("build", "files");
 const query = record({ ...target, kind, digest });
+const bases = record({ tags: list(text, ownBasesMax), digestWithout: digest });
 const job = record({
   ...target,
   definition: record({
@@ -94,20 +96,20 @@ export function defineFiles(context: ContextDefinition): ImageDefinition {
 }
 
 export function readQueries(body: unknown): readonly ImageQuery[] {
-  const { sources, withoutBases = {} } = isRecord(body) ? body : {};
-  if (!list(query, sourcesMax)(sources) || !map(digest)(withoutBases))
+  const { sources, ownBases = {} } = isRecord(body) ? body : {};
+  if (!list(query, sourcesMax)(sources) || !map(bases)(ownBases))
     throw failure("invalid", `looking up images: expected a list of at most ${sourcesMax} sources`);
   return (sources as readonly ImageQuery[]).map((one) => {
-    const digestWithoutBases = (withoutBases as Readonly<Record<string, string>>)[one.digest];
-    return digestWithoutBases === undefined ? one : { ...one, digestWithoutBases };
+    const found = (ownBases as Readonly<Record<string, ImageQuery["ownBases"]>>)[one.digest];
+    return found === undefined ? one : { ...one, ownBases: found };
   });
 }
 
-/** `digestWithoutBases` goes beside the sources, because earlier releases refuse it among their fields. */
+/** `ownBases` goes beside the sources, because earlier releases refuse it among their fields. */
 export function writeQueries(queries: readonly ImageQuery[]): object {
   return {
-    sources: queries.map(({ digestWithoutBases: _, ...source }) => source),
-    withoutBases: Object.fromEntries(queries.map((one) => [one.digest, one.digestWithoutBases])),
+    sources: queries.map(({ ownBases: _, ...source }) => source),
+    ownBases: Object.fromEntries(queries.map((one) => [one.digest, one.ownBases])),
   };
 }
 

@@ -5,7 +5,7 @@ import { failure, ShoalError } from "../../../lib/errors.ts";
 import type { Log } from "../../../lib/log.ts";
 import { toSourceTag } from "../../../specs/image/retention.ts";
 import { Channel, toFailed } from "../channel.ts";
-import type { NodeReply } from "../model/messages.ts";
+import type { IndexedImage, NodeReply } from "../model/messages.ts";
 import type { BuildLogs } from "./build-logs.ts";
 import { storeCopy, surveyStore } from "./copies.ts";
 import { fetchImage } from "./images.ts";
@@ -37,18 +37,17 @@ async function handle(options: ServeOptions, channel: ManagerChannel): Promise<N
   const { images } = options;
   const request = await channel.receiveMessage();
   switch (request.type) {
-    case "find": {
-      const found = request.keys.map((key) => images.find(toSourceTag(key)));
-      for (const image of found) if (image !== null) images.collection.reserve(image.id);
-      return {
-        type: "found",
-        images: found.map((image) => image && { id: image.id, createdAt: image.createdAt ?? 0 }),
-      };
-    }
-    case "hold":
+    case "find":
+      return { type: "found", images: request.keys.map((key) => findByKey(images, key)) };
+    case "hold": {
+      const { imageId, keys, basesNamedAt } = request;
       await fetchImage(options, request, channel.signal);
-      await images.collection.addSourceKeys(request.imageId, request.keys, false);
+      await images.collection.addSourceKeys(imageId, keys, false);
+      if (basesNamedAt !== undefined)
+        for (const key of keys)
+          await images.collection.setTagTime(imageId, toSourceTag(key), basesNamedAt);
       return { type: "held" };
+    }
     case "survey":
       return { type: "surveyed", images: await surveyStore(images, request.references) };
     case "copy":
@@ -61,4 +60,18 @@ async function handle(options: ServeOptions, channel: ManagerChannel): Promise<N
     default:
       throw failure("invalid", "the manager sent an unknown request; upgrade this node");
   }
+}
+
+/** Also reserves the image, because a deployment may follow. */
+function findByKey(images: ServeOptions["images"], key: string): IndexedImage | null {
+  const tag = toSourceTag(key);
+  const image = images.find(tag);
+  if (image === null) return null;
+  images.collection.reserve(image.id);
+  const basesNamedAt = image.tagTimes?.[tag];
+  return {
+    id: image.id,
+    createdAt: image.createdAt ?? 0,
+    ...(basesNamedAt !== undefined && { basesNamedAt }),
+  };
 }
