@@ -19,6 +19,8 @@ const leniencies: readonly RegExp[] = [
   /lint violation found/,
   // A space inside of a substitution of EXPOSE.
   /^failed to process "\$\{[^}\s]*": syntax error: missing '\}'/,
+  // A wildcard without a match in a directory that the context has, but that was not transferred.
+  /^lstat \/dir: no such file or directory/,
   // `COPY --parents .`
   /calculate checksum of "\/": not found/,
 ];

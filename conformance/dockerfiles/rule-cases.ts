@@ -75,6 +75,21 @@ const copies: readonly DockerfileCase[] = [
   { name: "--exclude and a source that it matches", text: "COPY --exclude=a.txt *.txt /x/" },
   { name: "--link follows no link", text: "COPY --link a.txt /lib/" },
   { name: "the name of an owner without an image", text: "FROM scratch\nCOPY --chown=app a.txt /" },
+  {
+    name: "symbolic modes and special bits",
+    text: [
+      "FROM busybox AS modes",
+      "RUN mkdir -p /m/all /m/none && chmod 7777 /m/all && chmod 500 /m/none",
+      "FROM busybox",
+      ..."g=u u=o =u a=rx =rx o= o+t o-t u+t g-t +wt =t a=rt g=rs +s"
+        .split(" ")
+        .map((mode, index) => `COPY --from=modes --chmod=${mode} /m /x/${index}`),
+    ].join("\n"),
+  },
+  {
+    name: "a wildcard without a match in a directory, beside a tmpfs mount",
+    text: "RUN --mount=type=tmpfs,target=/m true\nCOPY a.txt dir/none* /x/",
+  },
   { name: "--chmod of new directories", text: "COPY --chmod=700 a.txt /x/y/" },
   {
     name: "a checksum with a variable",

@@ -13,6 +13,7 @@ test.each([
   ["COPY a ./b/ /x\nADD c* https://h/f /y/", ["a", "b", "c*"]],
   ["COPY --from=s a /x\nRUN true", []],
   ["RUN --mount=type=bind,source=d,target=/d ls\nRUN --mount=type=cache,target=/c ls", ["d"]],
+  ["RUN --mount=type=tmpfs,target=/t ls\nCOPY a/b c/d* e* /x/", ["a/b", "c", "e*"]],
   ["COPY <<E /x\nt\nE", []],
   ["COPY . /x", null],
   ["COPY a /x\nCOPY $A /y", null],

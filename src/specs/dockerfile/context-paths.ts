@@ -10,6 +10,8 @@ import { readMountSource } from "./run-mount.ts";
  */
 export function contextPaths(instructions: readonly Instruction[]): readonly string[] | null {
   const paths = new Set<string>();
+  // With a tmpfs mount, BuildKit loads all files, and so finds a directory in which nothing matches.
+  const needsDirectories = instructions.some(hasTmpfsMount);
   for (const instruction of instructions) {
     for (const source of contextSources(instruction)) {
       const path = source
@@ -18,7 +20,7 @@ export function contextPaths(instructions: readonly Instruction[]): readonly str
         .join("/");
       // The expansion of a word can give any path.
       if (path === "" || /["'`$\\]|(^|\/)\.\.(\/|$)/.test(path)) return null;
-      paths.add(path);
+      paths.add(needsDirectories ? cutAtWildcard(path) || path : path);
     }
   }
   return [...paths];
@@ -39,6 +41,18 @@ function contextSources(instruction: Instruction): readonly string[] {
     const path = isPathPattern(source) ? "" : source;
     return (type === "bind" || type.includes("$")) && from === null ? [path] : [];
   });
+}
+
+function hasTmpfsMount(instruction: Instruction): boolean {
+  if (instruction.kind !== "run") return false;
+  const read = (mount: string) => withLineNumber(instruction.line, () => readMountSource(mount));
+  return instruction.mounts.some((mount) => read(mount).type === "tmpfs");
+}
+
+function cutAtWildcard(pattern: string): string {
+  const names = pattern.split("/");
+  const index = names.findIndex(isPathPattern);
+  return index < 0 ? pattern : names.slice(0, index).join("/");
 }
 
 /** With `--parents`, a name such as `**.md` matches at any depth, which clients do not know. */

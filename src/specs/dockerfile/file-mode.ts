@@ -7,14 +7,15 @@ import { failure } from "../../lib/errors.ts";
 export type ModeChange = (mode: number, isDirectory: boolean) => number;
 
 const clause = /^([ugoa]*)((?:[-+=](?:[ugo]|[rwxXst]*))+)$/;
-/** The bits that belong to each class of users. */
-const classBits: Readonly<Record<string, number>> = { u: 0o4700, g: 0o2070, o: 0o1007, a: 0o7777 };
+/** The bits that belong to each class of users. As in BuildKit, the sticky bit belongs to none. */
+const classBits: Readonly<Record<string, number>> = { u: 0o4700, g: 0o2070, o: 0o0007, a: 0o6777 };
+const stickyBit = 0o1000;
 const permissionBits: Readonly<Record<string, number>> = {
   r: 0o444,
   w: 0o222,
   x: 0o111,
   s: 0o6000,
-  t: 0o1000,
+  t: stickyBit,
 };
 const classShifts: Readonly<Record<string, number>> = { u: 6, g: 3, o: 0 };
 
@@ -30,11 +31,9 @@ export function parseMode(text: string): ModeChange {
   const actions = text.split(",").flatMap((part) => {
     const [, classes, operations] = clause.exec(part) ?? [];
     if (operations === undefined) throw invalid("use an octal mode, or one such as u=rwX,go=rX");
-    const mask = [...(classes || "a")].reduce(
-      (bits, userClass) => bits | (classBits[userClass] ?? 0),
-      0,
-    );
-    return operations.split(/(?=[-+=])/).map((operation) => ({ mask, operation }));
+    return operations
+      .split(/(?=[-+=])/)
+      .map((operation) => ({ mask: findMask(classes ?? "", operation), operation }));
   });
   return (original, isDirectory) => {
     const isSearchable = isDirectory || (original & 0o111) !== 0;
@@ -44,6 +43,15 @@ export function parseMode(text: string): ModeChange {
       return (operation.startsWith("=") ? mode & ~mask : mode) | bits;
     }, original & 0o7777);
   };
+}
+
+/** Returns the bits that an operation such as `+x` may change for these classes of users. */
+function findMask(classes: string, operation: string): number {
+  const mask = [...(classes || "a")].reduce((bits, name) => bits | (classBits[name] ?? 0), 0);
+  if (/[ugo]/.test(operation)) return mask & 0o777;
+  if (!operation.includes("t") || /^o+$/.test(classes)) return mask;
+  // Without a class, BuildKit ignores the other permissions beside `t`.
+  return classes === "" ? stickyBit : mask | stickyBit;
 }
 
 function permissionsToBits(permissions: string, mode: number, isSearchable: boolean): number {
