@@ -154,6 +154,8 @@ test("a new copy of the swarm's own base image causes a build, and its removal d
   expect(await run(m1, third.references[0], "cat /copy")).toBe("3");
   await swarm.docker(m1, "image", "rm", "ourbase:1");
   expect(await provideApp()).toEqual(third);
+  const changed = await get(project, [project.build("shop_based", { labels: { a: "b" } })]);
+  expect(changed.output).toContain("the base image ourbase:1 is older than the one that");
   await swarm.docker(m2, "tag", "ourbase:first", "ourbase:1");
   expect(await provideApp()).toEqual(unchanged);
   await swarm.docker(m2, "image", "rm", "ourbase:1");

@@ -36,6 +36,14 @@ export function computeImageKey(
   return digestText(JSON.stringify([stack, kind, platform, digest, ...rules]));
 }
 
+/** Returns the key of the latest image of this name that was made from a base image. */
+export function computeBaseKey(
+  image: { readonly stack: string; readonly name: string; readonly architecture: string | null },
+  tag: string,
+): string {
+  return digestText(JSON.stringify([image.stack, "base", image.architecture, image.name, tag]));
+}
+
 function digestText(text: string): string {
   return createHash("sha256").update(text).digest("hex");
 }

@@ -86,8 +86,15 @@ test("a single copy is a failure that names each manager's reason", async () => 
   );
 });
 
-const indexed = (id: string | null, basesNamedAt = 5) =>
-  ({ type: "found", images: [id === null ? null : { id, createdAt: 1, basesNamedAt }] }) as const;
+/** The reply for the key of a source, and for those of its two base images. */
+const indexed = (id: string | null, times = [5, 8]): NodeReply => ({
+  type: "found",
+  images: [{}, ...times.map((keyTime) => ({ keyTime }))].map((time) =>
+    id === null ? null : { id, createdAt: 1, ...time },
+  ),
+});
+const toBases = (times: readonly number[]) =>
+  times.map((namedAt, index) => ({ tag: `base:${index}`, key: `key${index}`, namedAt }));
 
 test("the latest image is recorded only on the nodes that have another record", async () => {
   const { nodes, asked } = createNodes({
@@ -95,18 +102,21 @@ test("the latest image is recorded only on the nodes that have another record", 
     m2: indexed("other"),
     m3: indexed(null),
     m4: null,
-    m5: indexed(image.imageId, 4),
+    m5: indexed(image.imageId, [4, 8]),
   });
-  await recordLatest(nodes, image, { key: "key", namedAt: 5 }, signal);
+  await recordLatest(nodes, image, "key", toBases([5, 8]), signal);
   expect(asked.toSorted()).toEqual(["m1", "m2", "m2", "m3", "m4", "m5", "m5"]);
 });
 
 test.each([
-  [4, "latest"],
-  [5, undefined],
-  [6, undefined],
-])("with base images named at %i, the image that stays is %s", async (namedAt, expected) => {
-  const { nodes } = createNodes({ m1: indexed("latest"), w1: indexed("latest", 9) });
-  const kept = await findImageOfLostBase(nodes, { key: "key", namedAt }, signal);
-  expect(kept?.imageId).toBe(expected);
+  { times: [5, 8], stays: false },
+  { times: [4, 8], stays: true },
+  { times: [0, 8], stays: true },
+  { times: [5, 7], stays: true },
+  { times: [6, 8], stays: false },
+  { times: [6, 7], stays: false },
+])("an image of bases named at 5 and 8 stays with $times: $stays", async ({ times, stays }) => {
+  const { nodes } = createNodes({ m1: indexed("latest"), w1: indexed("latest", [9, 9]) });
+  const kept = await findImageOfLostBase(nodes, "key", toBases(times), signal);
+  expect(kept?.imageId).toBe(stays ? "latest" : undefined);
 });

@@ -26,8 +26,8 @@ export interface HeldImage {
   readonly imageId: string;
   /** The IDs of the nodes that have it. */
   readonly holders: readonly string[];
-  /** When a base image of the source last got its name, if the key records that. */
-  readonly basesNamedAt?: number;
+  /** The time that the key records, if it is the key of a base image. */
+  readonly keyTime?: number;
 }
 
 export interface NodeDialer {
@@ -71,11 +71,11 @@ export async function findImages(
       .sort((a, b) => b.createdAt - a.createdAt || (a.id < b.id ? -1 : 1));
     if (newest === undefined) return null;
     const same = copies.filter(({ id }) => id === newest.id);
-    const times = same.flatMap(({ node, basesNamedAt }) => (node.manager && basesNamedAt) ?? []);
+    const times = same.flatMap(({ node, keyTime }) => (node.manager && keyTime) ?? []);
     return {
       imageId: newest.id,
       holders: same.map(({ node }) => node.id),
-      ...(times.length > 0 && { basesNamedAt: Math.max(...times) }),
+      ...(times.length > 0 && { keyTime: Math.max(...times) }),
     };
   });
 }

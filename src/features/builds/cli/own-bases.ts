@@ -30,7 +30,7 @@ export async function findOwnBases(cli: Cli, names: readonly string[]): Promise<
 }
 
 /** Returns null for a digest, which cannot change, and for an invalid name, which the builder reports. */
-function toTag(name: string): string | null {
+export function toTag(name: string): string | null {
   try {
     const reference = withDefaultTag(parseReference(name));
     return reference.digest === null ? familiarReference(reference) : null;

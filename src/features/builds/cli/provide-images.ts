@@ -18,11 +18,12 @@ import {
   type ImageLookup,
   type ImageQuery,
   listOwnBases,
+  ownBasesMax,
   withoutOwnBases,
 } from "../model/messages.ts";
 import { writeQueries } from "../model/read-messages.ts";
 import type { ImageSource, ProvidedImage, ProvideOptions } from "../model/source.ts";
-import { findOwnBases, type OwnBases } from "./own-bases.ts";
+import { findOwnBases, type OwnBases, toTag } from "./own-bases.ts";
 import { type PreparedSource, prepareSource } from "./prepare-source.ts";
 import { sendJob } from "./send-job.ts";
 
@@ -196,8 +197,9 @@ class Provision {
     const { source } = prepared;
     const definition = this.#define(prepared);
     const query = { ...toTarget(source), kind: source.kind, digest: digestDefinition(definition) };
-    const tags = listOwnBases(definition);
-    if (tags.length === 0) return query;
+    if (listOwnBases(definition).length === 0) return query;
+    const allTags = new Set(prepared.baseImages.flatMap((name) => toTag(name) ?? []));
+    const tags = [...allTags].slice(0, ownBasesMax);
     const digestWithout = digestDefinition(withoutOwnBases(definition));
     return { ...query, ownBases: { tags, digestWithout } };
   }

@@ -28,7 +28,7 @@ export const mainContext = "";
  * copy changes the definition. No Dockerfile can name it, and nodes of all releases ignore it.
  */
 export const ownBasePrefix = "own base ";
-/** A manager looks up only this many of a source's own base images to see whether one is lost. */
+/** A manager looks up only this many of a source's base images to see whether one is lost. */
 export const ownBasesMax = 32;
 
 /** Everything that decides the content of an image, apart from its platform and the images of registries. */
@@ -63,7 +63,10 @@ export interface ImageQuery extends ImageTarget {
   readonly kind: ImageDefinition["kind"];
   /** The digest of the definition. */
   readonly digest: string;
-  /** The swarm's own base images, and the digest that the definition would have without them. */
+  /**
+   * Set if the swarm has a base image of its own: the tags of all base images, and the digest that
+   * the definition would have without the swarm's own.
+   */
   readonly ownBases?: { readonly tags: readonly string[]; readonly digestWithout: string };
 }
 
@@ -153,7 +156,7 @@ export type NodeRequest =
       readonly keys: readonly string[];
       /** The IDs of nodes that have the image. */
       readonly holders: readonly string[];
-      readonly basesNamedAt?: number;
+      readonly keyTimes?: Readonly<Record<string, number>>;
     }
   | {
       readonly type: "build";
@@ -174,8 +177,8 @@ export type NodeRequest =
 export interface IndexedImage {
   readonly id: string;
   readonly createdAt: number;
-  /** When a base image of the source last got its name, if the key records that. */
-  readonly basesNamedAt?: number;
+  /** The time that the key records, if it is the key of a base image. */
+  readonly keyTime?: number;
 }
 
 /** A node's question about a base image. With `isRelayed`, the manager pulls it for the node. */

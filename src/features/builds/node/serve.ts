@@ -40,12 +40,11 @@ async function handle(options: ServeOptions, channel: ManagerChannel): Promise<N
     case "find":
       return { type: "found", images: request.keys.map((key) => findByKey(images, key)) };
     case "hold": {
-      const { imageId, keys, basesNamedAt } = request;
+      const { imageId, keys, keyTimes = {} } = request;
       await fetchImage(options, request, channel.signal);
       await images.collection.addSourceKeys(imageId, keys, false);
-      if (basesNamedAt !== undefined)
-        for (const key of keys)
-          await images.collection.setTagTime(imageId, toSourceTag(key), basesNamedAt);
+      for (const [key, time] of Object.entries(keyTimes))
+        await images.collection.setTagTime(imageId, toSourceTag(key), time);
       return { type: "held" };
     }
     case "survey":
@@ -68,10 +67,10 @@ function findByKey(images: ServeOptions["images"], key: string): IndexedImage | 
   const image = images.find(tag);
   if (image === null) return null;
   images.collection.reserve(image.id);
-  const basesNamedAt = image.tagTimes?.[tag];
+  const keyTime = image.tagTimes?.[tag];
   return {
     id: image.id,
     createdAt: image.createdAt ?? 0,
-    ...(basesNamedAt !== undefined && { basesNamedAt }),
+    ...(keyTime !== undefined && { keyTime }),
   };
 }
