@@ -150,12 +150,16 @@ test("a new copy of the swarm's own base image causes a build, and its removal d
   expect(await provideApp()).toEqual(unchanged);
   // Only an older image of the name remains.
   await buildBase(3, m1);
-  const third = { ...unchanged, references: (await provideApp()).references };
-  expect(await run(m1, third.references[0], "cat /copy")).toBe("3");
+  const [third] = (await provideApp()).references;
+  expect(await run(m1, third, "cat /copy")).toBe("3");
   await swarm.docker(m1, "image", "rm", "ourbase:1");
-  expect(await provideApp()).toEqual(third);
-  const changed = await get(project, [project.build("shop_based", { labels: { a: "b" } })]);
-  expect(changed.output).toContain("the base image ourbase:1 is older than the one that");
+  const warning = /^WARNING: the latest base image ourbase:1 that this stack has used .*\n$/;
+  const kept = await get(project, [project.build("shop_added"), project.build("shop_based")]);
+  expect([kept.references[1], kept.areNew]).toEqual([third, [false, false]]);
+  expect(kept.output).toMatch(warning);
+  const changed = [project.build("shop_based", { labels: { a: "b" } })];
+  expect((await get(project, changed)).areNew).toEqual([true]);
+  expect((await get(project, changed)).output).toMatch(warning);
   await swarm.docker(m2, "tag", "ourbase:first", "ourbase:1");
   expect(await provideApp()).toEqual(unchanged);
   await swarm.docker(m2, "image", "rm", "ourbase:1");

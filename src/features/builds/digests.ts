@@ -36,12 +36,12 @@ export function computeImageKey(
   return digestText(JSON.stringify([stack, kind, platform, digest, ...rules]));
 }
 
-/** Returns the key of the latest image of this name that was made from a base image. */
+/** Returns the key that records a stack's use of a base image. */
 export function computeBaseKey(
-  image: { readonly stack: string; readonly name: string; readonly architecture: string | null },
+  { stack, architecture }: { readonly stack: string; readonly architecture: string | null },
   tag: string,
 ): string {
-  return digestText(JSON.stringify([image.stack, "base", image.architecture, image.name, tag]));
+  return digestText(JSON.stringify([stack, "base", architecture, tag]));
 }
 
 function digestText(text: string): string {

@@ -34,7 +34,7 @@ import type {
 import { listOwnBases, toWarning, withoutOwnBases } from "../model/messages.ts";
 import { findImages, holdImage, type NodeChannel, type Nodes } from "./holders.ts";
 import { receiveMasked } from "./masked-builder.ts";
-import { describeBases, type ImageNames, listOlderBases, recordLatest } from "./own-bases.ts";
+import { describeBases, type ImageNames, recordLatest } from "./own-bases.ts";
 
 export interface BaseImageHost extends ImageNames {
   /** Returns the names under which this node reaches the built-in registry. */
@@ -86,12 +86,8 @@ export async function coordinateBuild(
     const text = `RUN has the host's user IDs, because node ${nameNode(node)} runs an earlier release`;
     await report(build, toWarning(text));
   }
-  const target = { stack, name, architecture };
+  const target = { stack, architecture };
   const bases = await describeBases(build.host, target, listOwnBases(definition), client.signal);
-  for (const { tag } of await listOlderBases(nodes, bases, client.signal)) {
-    const text = `the base image ${tag} is older than the one that ${name} was last built from, which was removed or is on a manager that is down; to use that one, load it on a manager and deploy again`;
-    await report(build, toWarning(text));
-  }
   const lost = (message: string) =>
     new RetryableFailure(message, { with: "other-node", nodeId: node.id });
   const builder = await nodes.connect(node).catch((error: unknown) => {

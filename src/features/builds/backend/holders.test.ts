@@ -8,7 +8,7 @@ import { insertRow } from "../../../store/actions.ts";
 import { Channel } from "../channel.ts";
 import type { NodeReply, NodeRequest } from "../model/messages.ts";
 import { findImages, holdImage, type Nodes } from "./holders.ts";
-import { findImageOfLostBase, recordLatest } from "./own-bases.ts";
+import { checkBases, recordLatest } from "./own-bases.ts";
 
 const { signal } = new AbortController();
 const image = { name: "shop_web", imageId: "sha256:new", keys: ["key"], holders: ["w1"] };
@@ -89,8 +89,8 @@ test("a single copy is a failure that names each manager's reason", async () => 
 /** The reply for the key of a source, and for those of its two base images. */
 const indexed = (id: string | null, times = [5, 8]): NodeReply => ({
   type: "found",
-  images: [{}, ...times.map((keyTime) => ({ keyTime }))].map((time) =>
-    id === null ? null : { id, createdAt: 1, ...time },
+  images: [Math.max(...times), ...times].map((keyTime) =>
+    id === null ? null : { id, createdAt: 1, keyTime },
   ),
 });
 const toBases = (times: readonly number[]) =>
@@ -109,14 +109,15 @@ test("the latest image is recorded only on the nodes that have another record", 
 });
 
 test.each([
-  { times: [5, 8], stays: false },
-  { times: [4, 8], stays: true },
-  { times: [0, 8], stays: true },
-  { times: [5, 7], stays: true },
-  { times: [6, 8], stays: false },
-  { times: [6, 7], stays: false },
-])("an image of bases named at 5 and 8 stays with $times: $stays", async ({ times, stays }) => {
-  const { nodes } = createNodes({ m1: indexed("latest"), w1: indexed("latest", [9, 9]) });
-  const kept = await findImageOfLostBase(nodes, "key", toBases(times), signal);
-  expect(kept?.imageId).toBe(stays ? "latest" : undefined);
+  { times: [5, 8], stays: false, olderBases: [] },
+  { times: [4, 8], stays: true, olderBases: ["base:0"] },
+  { times: [0, 8], stays: true, olderBases: [] },
+  { times: [5, 7], stays: true, olderBases: ["base:1"] },
+  { times: [9, 8], stays: false, olderBases: [] },
+  { times: [9, 7], stays: false, olderBases: ["base:1"] },
+])("an image of bases named at 5 and 8 stays with $times: $stays", async (row) => {
+  const { nodes } = createNodes({ m1: indexed("latest"), w1: indexed("latest", [10, 10]) });
+  const { kept, olderBases } = await checkBases(nodes, "key", toBases(row.times), signal);
+  expect(kept?.imageId).toBe(row.stays ? "latest" : undefined);
+  expect(olderBases).toEqual(row.olderBases);
 });

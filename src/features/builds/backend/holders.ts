@@ -26,7 +26,7 @@ export interface HeldImage {
   readonly imageId: string;
   /** The IDs of the nodes that have it. */
   readonly holders: readonly string[];
-  /** The time that the key records, if it is the key of a base image. */
+  /** When the base images that the key stands for last got a name, if it records that. */
   readonly keyTime?: number;
 }
 
@@ -71,7 +71,7 @@ export async function findImages(
       .sort((a, b) => b.createdAt - a.createdAt || (a.id < b.id ? -1 : 1));
     if (newest === undefined) return null;
     const same = copies.filter(({ id }) => id === newest.id);
-    const times = same.flatMap(({ node, keyTime }) => (node.manager && keyTime) ?? []);
+    const times = copies.flatMap(({ node, keyTime }) => (node.manager && keyTime) ?? []);
     return {
       imageId: newest.id,
       holders: same.map(({ node }) => node.id),

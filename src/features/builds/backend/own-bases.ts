@@ -16,13 +16,12 @@ export interface ImageNames {
 
 export interface Base {
   readonly tag: string;
-  /** The key that names the latest image that was made from this tag, with the tag's time. */
+  /** The key that records the latest naming of the tag that the stack has used. */
   readonly key: string;
   /** When the managers' image got the tag, or 0 if they have none of their own. */
   readonly namedAt: number;
 }
 
-/** `target` is the image that is made from the tags. */
 export async function describeBases(
   host: ImageNames,
   target: Parameters<typeof computeBaseKey>[0],
@@ -39,35 +38,24 @@ export async function describeBases(
 }
 
 /**
- * Returns the latest image of a source if one of its base images is lost, and none has changed.
- * `key` is the one that the source has without them.
+ * `olderBases` are the tags that now name an older image than the stack has used. `kept` is the latest
+ * image of the source, if a base image is lost and none has changed since. `key` is the one that the
+ * source has without them.
  */
-export async function findImageOfLostBase(
+export async function checkBases(
   nodes: Nodes,
   key: string,
   bases: readonly Base[],
   signal: AbortSignal,
-): Promise<HeldImage | null> {
-  const [latest, ...records] = await findImages(nodes, [key, ...listKeys(bases)], signal);
-  if (!latest) return null;
-  const changes = bases.map(({ namedAt }, index) => {
-    const record = records[index];
-    return namedAt - (record?.imageId === latest.imageId ? (record.keyTime ?? 0) : 0);
-  });
-  return Math.min(...changes) < 0 && Math.max(...changes) <= 0 ? latest : null;
-}
-
-/** Returns the base images that are older than the ones that the latest image was made from. */
-export async function listOlderBases(
-  nodes: Nodes,
-  bases: readonly Base[],
-  signal: AbortSignal,
-): Promise<readonly Base[]> {
-  if (bases.length === 0) return [];
-  const records = await findImages(nodes, listKeys(bases), signal);
-  return bases.filter(
-    ({ namedAt }, index) => namedAt > 0 && namedAt < (records[index]?.keyTime ?? 0),
-  );
+): Promise<{ readonly kept: HeldImage | null; readonly olderBases: readonly string[] }> {
+  const keys = [key, ...bases.map((base) => base.key)];
+  const [latest = null, ...records] = await findImages(nodes, keys, signal);
+  const lost = bases.filter(({ namedAt }, index) => namedAt < (records[index]?.keyTime ?? 0));
+  const isKept = lost.length > 0 && getLastNaming(bases) <= (latest?.keyTime ?? 0);
+  return {
+    kept: isKept ? latest : null,
+    olderBases: lost.flatMap(({ tag, namedAt }) => (namedAt > 0 ? tag : [])),
+  };
 }
 
 /**
@@ -81,25 +69,26 @@ export async function recordLatest(
   bases: readonly Base[],
   signal: AbortSignal,
 ): Promise<void> {
-  const own = bases.filter(({ namedAt }) => namedAt > 0);
-  const keys = [key, ...listKeys(own)];
-  const keyTimes = Object.fromEntries(own.map((base) => [base.key, base.namedAt]));
-  const records = listHolders(nodes.view()).map(async (node) => {
-    const found = await findOn(nodes, node, keys, signal);
-    const isCurrent = keys.every(
-      (one, index) => found[index]?.id === image.imageId && found[index].keyTime === keyTimes[one],
-    );
-    if (isCurrent || !found[0]) return;
+  const lastNaming = getLastNaming(bases);
+  const keys = [key, ...bases.map((base) => base.key)];
+  const updates = listHolders(nodes.view()).map(async (node) => {
+    const [latest, ...records] = await findOn(nodes, node, keys, signal);
+    const newer = bases.filter(({ namedAt }, index) => namedAt > (records[index]?.keyTime ?? 0));
+    const isCurrent = latest?.id === image.imageId && latest.keyTime === lastNaming;
+    if (!latest || (isCurrent && newer.length === 0)) return;
+    const times = newer.map((base) => [base.key, base.namedAt] as const);
+    const keyTimes = Object.fromEntries([[key, lastNaming], ...times]);
+    const request = { ...image, type: "hold", keys: Object.keys(keyTimes), keyTimes } as const;
     try {
-      await ask(nodes, node, { ...image, type: "hold", keys, keyTimes }, copyMsMax, signal);
+      await ask(nodes, node, request, copyMsMax, signal);
     } catch (error) {
       signal.throwIfAborted();
       if (!(error instanceof ShoalError)) throw error;
     }
   });
-  await Promise.all(records);
+  await Promise.all(updates);
 }
 
-function listKeys(bases: readonly Base[]): readonly string[] {
-  return bases.map(({ key }) => key);
+function getLastNaming(bases: readonly Base[]): number {
+  return Math.max(0, ...bases.map(({ namedAt }) => namedAt));
 }

@@ -16,7 +16,7 @@ import type { BuildLogs } from "../node/build-logs.ts";
 import { type BaseImageHost, coordinateBuild } from "./coordinate.ts";
 import { connectNodes, findImages, holdImage, type NodeDialer } from "./holders.ts";
 import { listBuilds } from "./list-builds.ts";
-import { describeBases, findImageOfLostBase, recordLatest } from "./own-bases.ts";
+import { checkBases, describeBases, recordLatest } from "./own-bases.ts";
 
 /** The time in which a client must describe its build. */
 const jobMsMax = 300_000;
@@ -62,22 +62,16 @@ export function createSourceImageBackend(
       const images = await findImages(nodes, keys, signal);
       const lookups: ImageLookup[] = [];
       for (const [index, { name, key, own, architecture }] of sources.entries()) {
-        // Sources that are equal share one build, which is recorded under the first name.
-        const equal = lookups.find((lookup) => lookup.key === key);
-        if (equal !== undefined) {
-          lookups.push(equal);
-          continue;
-        }
-        const target = { stack, name, architecture };
-        const bases = await describeBases(host, target, own?.tags ?? [], signal);
-        const kept = own && (await findImageOfLostBase(nodes, own.key, bases, signal));
+        const bases = await describeBases(host, { stack, architecture }, own?.tags ?? [], signal);
+        const { kept, olderBases } = own ? await checkBases(nodes, own.key, bases, signal) : {};
         const image = kept ?? images[index] ?? null;
         if (image !== null) {
           const keys = [own && kept ? own.key : key];
           await holdImage(nodes, { ...image, name, keys }, image.holders, signal);
           if (own && !kept) await recordLatest(nodes, { ...image, name }, own.key, bases, signal);
         }
-        lookups.push({ key, architecture, imageId: image?.imageId ?? null });
+        const imageId = image?.imageId ?? null;
+        lookups.push({ key, architecture, imageId, ...(olderBases && { olderBases }) });
       }
       return lookups;
     },

@@ -77,6 +77,7 @@ class Provision {
   readonly #made = new Map<string, { readonly imageId: string; readonly isNew: boolean }>();
   readonly #queries = new Map<string, ImageQuery>();
   readonly #ownBases: OwnBases;
+  readonly #olderBases = new Set<string>();
   readonly #startedAt: number;
 
   constructor(cli: Cli, options: ProvideOptions, ownBases: OwnBases) {
@@ -102,7 +103,8 @@ class Provision {
       const lookup = lookups[index];
       if (lookup === undefined)
         throw failure("internal", `the manager did not look up ${source.name}`);
-      const { key, imageId, architecture } = lookup;
+      const { key, imageId, architecture, olderBases = [] } = lookup;
+      for (const tag of olderBases) this.#warnOfOlderBase(tag);
       const isFound = imageId !== null && !isAlwaysBuilt(prepared);
       let image = this.#made.get(key) ?? (isFound ? { imageId, isNew: false } : null);
       if (image === null && (source.kind === "files" || this.#options.runsBuilds)) {
@@ -133,6 +135,13 @@ class Provision {
       "unavailable",
       `no manager has the image ${lost.name} any more; check "shoal node ls" and "shoal node df", and run the command again`,
     );
+  }
+
+  #warnOfOlderBase(tag: string): void {
+    if (this.#olderBases.has(tag)) return;
+    this.#olderBases.add(tag);
+    const text = `the latest base image ${tag} that this stack has used was removed or is on a manager that is down, so a changed source is built from an older one; load or tag the image that you want on a manager, and deploy again`;
+    reportWarning(this.#cli, "build-warning", text);
   }
 
   async #make(first: PreparedSource, images: readonly string[]) {

@@ -76,6 +76,8 @@ export interface ImageLookup {
   readonly imageId: string | null;
   /** Null for an image that suits every platform. */
   readonly architecture: string | null;
+  /** The base images of which the managers have only an older one than the stack has used. */
+  readonly olderBases?: readonly string[];
 }
 
 /** The first message of a client. */
@@ -177,7 +179,7 @@ export type NodeRequest =
 export interface IndexedImage {
   readonly id: string;
   readonly createdAt: number;
-  /** The time that the key records, if it is the key of a base image. */
+  /** When the base images that the key stands for last got a name, if it records that. */
   readonly keyTime?: number;
 }
 
