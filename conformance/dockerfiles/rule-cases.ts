@@ -90,6 +90,10 @@ const copies: readonly DockerfileCase[] = [
     name: "a wildcard without a match in a directory, beside a tmpfs mount",
     text: "RUN --mount=type=tmpfs,target=/m true\nCOPY a.txt dir/none* /x/",
   },
+  {
+    name: "--parents of an excluded file, beside an exception",
+    text: "COPY --parents --exclude=*.txt --exclude=!dir/two a.txt /x/",
+  },
   { name: "--chmod of new directories", text: "COPY --chmod=700 a.txt /x/y/" },
   {
     name: "a checksum with a variable",

@@ -61,15 +61,17 @@ export async function findSourcesWithParents(
   const directories = await findSources(tree, source.slice(0, Math.max(pivot, 0)));
   if (!isPathPattern(source)) {
     const hasExceptions = exclude.some((rule) => rule.startsWith("!"));
-    if (!hasExceptions && createIgnoreMatcher(exclude)(pattern))
-      throw failure(
-        "invalid",
-        `--exclude leaves nothing of the source ${source}; remove one of them`,
-      );
+    const isExcluded = createIgnoreMatcher(exclude)(pattern);
     for (const { path } of directories) {
       const parent = await resolveWithin(tree.root, join(path, pattern, ".."));
-      const name = parent && join(parent, basename(pattern));
-      if (name === null || (await lstat(name).catch(() => null)) === null) throw notFound(source);
+      const stats = parent && (await lstat(join(parent, basename(pattern))).catch(() => null));
+      if (!stats) throw notFound(source);
+      // An exception can keep files inside of an excluded directory.
+      if (isExcluded && !(hasExceptions && stats.isDirectory()))
+        throw failure(
+          "invalid",
+          `--exclude leaves nothing of the source ${source}; remove one of them`,
+        );
     }
   }
   return directories.map((directory) => (pattern ? { ...directory, pattern } : directory));
