@@ -94,6 +94,18 @@ const copies: readonly DockerfileCase[] = [
     name: "--parents of an excluded file, beside an exception",
     text: "COPY --parents --exclude=*.txt --exclude=!dir/two a.txt /x/",
   },
+  {
+    name: "--chmod of a repository's directory",
+    text: [
+      "go-rwx /x/y/z",
+      "go-rwx /w/",
+      "g=u /out",
+      "1750 /srv/shared/a/b",
+      "$UNSET /srv/shared/c",
+    ]
+      .map((words) => `ADD --chmod=${words.replace(" ", ` ${repository} `)}`)
+      .join("\n"),
+  },
   { name: "--chmod of new directories", text: "COPY --chmod=700 a.txt /x/y/" },
   {
     name: "a checksum with a variable",

@@ -54,7 +54,8 @@ export async function repositorySource(
   const { downloader, run } = layerBuilder.context;
   const directory = layerBuilder.newStepPath("repository");
   const root = await fetchRepository(downloader, address, directory, options, run.signal);
-  return { root, path: "/", name: "", isDirectory: true, keepsOwner: false, digests: null };
+  const tree = { root, keepsOwner: false, digests: null };
+  return { ...tree, path: "/", name: "", isDirectory: true, isRepository: true };
 }
 
 function fileSource(root: string, name: string): CopySource {

@@ -35,6 +35,7 @@ export async function computeSourceKeys(
       (await computeArchiveDigest(await readSource(native, source, exclude), source.keepsOwner));
     const { isDirectory, name, unpacks = false, pattern = "" } = source;
     keys.push(JSON.stringify([isDirectory ? pattern : name, isDirectory, unpacks, key]));
+    if (source.isRepository) keys.push("repository");
   }
   return keys;
 }

@@ -31,6 +31,8 @@ export interface CopySource extends SourceTree {
   /** The name that a file has at the destination. Of a directory, only the contents are copied. */
   readonly name: string;
   readonly isDirectory: boolean;
+  /** A new destination is a copy of the repository's directory, so `--chmod` applies to it in full. */
+  readonly isRepository?: true;
   /** True if the file is extracted in case it is an archive. */
   readonly unpacks?: boolean;
   /** With `--parents`, only what matches this pattern is copied from the directory. */

@@ -2,7 +2,7 @@
  * Copies the files of COPY and ADD into a root filesystem, applying the requested owners and modes.
  */
 
-import { lstat } from "node:fs/promises";
+import { chmod, chown, lstat } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import { followWithin, resolveWithin } from "../../../io/files/link-free-path.ts";
 import { unpackStream } from "../../../io/native/archives.ts";
@@ -65,7 +65,13 @@ async function copySource(
   const { parent, name } = source.isDirectory
     ? { parent: target, name: "" }
     : await resolveFileDestination(root, target, source.name);
+  const isCopiedItself =
+    source.isRepository && !target.endsWith("/") && !(await followWithin(root, target)).exists;
   const directory = await ensureDirectory(root, parent, owner, directoryMode);
+  if (isCopiedItself) {
+    await chown(directory, owner?.uid ?? 0, owner?.gid ?? 0);
+    await chmod(directory, changeMode?.(0o755, true) ?? 0o755);
+  }
   const into = directory.slice(root.length) || "/";
   /** The directories that only lead to selected files keep their owners if they exist. */
   const existingOwners = new Map<string, Owner>();
