@@ -3,6 +3,7 @@
 import { mkdir, readdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { beforeAll, expect, test } from "vitest";
+import type { InfoJson } from "../../src/specs/engine-types.ts";
 import { isLong, until } from "../lib/command.ts";
 import { ManagedVolumes } from "../lib/managed-volumes.ts";
 import { Services } from "../lib/services.ts";
@@ -74,9 +75,14 @@ async function listHoldings(): Promise<readonly string[]> {
 }
 
 async function expectHoldings(expected: readonly string[]): Promise<void> {
+  // While a manager is down, another one gets a copy of the images that remain in use.
+  const isCopy = (item: string) => {
+    const [path] = / images\/(?:records|blobs)\/.*/.exec(item) ?? [];
+    return path !== undefined && expected.some((other) => other.endsWith(path));
+  };
   const check = async () => {
     const found = await listHoldings();
-    const added = found.filter((item) => !expected.includes(item));
+    const added = found.filter((item) => !expected.includes(item) && !isCopy(item));
     const lost = expected.filter((item) => !found.includes(item));
     if (added.length + lost.length > 0) throw new Error(JSON.stringify({ added, lost }));
     return true;
@@ -172,6 +178,9 @@ test.runIf(isLong)(
     await deploy("shop", permanent, "--expires", "1m");
     await writeFile(rowsPath(first, "shop_data"), "production");
     expect(await deploy("shop", permanent, "--expires", "never")).toContain("does not expire");
+    const hasCopies = async () =>
+      !(await swarm.api<InfoJson>(cli.manager, "/info")).Swarm?.UncopiedImages || null;
+    await until("the second copy of the image", hasCopies);
     const before = await listHoldings();
 
     // The web service of the second preview has no constraint that keeps its volume from moving.

@@ -30,6 +30,8 @@ export interface HeldImage {
   readonly keyTime?: number;
 }
 
+type FindOptions = Pick<Extract<NodeRequest, { type: "find" }>, "onlyReads">;
+
 export interface NodeDialer {
   ownId(): string;
   /** Opens a connection to the builder of a node, which may be this one. */
@@ -53,11 +55,12 @@ export async function findImages(
   nodes: Nodes,
   keys: readonly string[],
   signal: AbortSignal,
+  options: FindOptions = {},
 ): Promise<readonly (HeldImage | null)[]> {
   const replies = await Promise.all(
     listHolders(nodes.view()).map(async (node) => ({
       node,
-      images: await findOn(nodes, node, keys, signal),
+      images: await findOn(nodes, node, keys, signal, options),
     })),
   );
   return keys.map((_, index) => {
@@ -123,9 +126,10 @@ export async function findOn(
   node: Node,
   keys: readonly string[],
   signal: AbortSignal,
+  options: FindOptions,
 ): Promise<readonly (IndexedImage | null)[]> {
   try {
-    const reply = await ask(nodes, node, { type: "find", keys }, findMsMax, signal);
+    const reply = await ask(nodes, node, { type: "find", keys, ...options }, findMsMax, signal);
     return reply.type === "found" ? reply.images : [];
   } catch (error) {
     signal.throwIfAborted();

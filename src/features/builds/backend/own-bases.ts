@@ -9,6 +9,9 @@ import { listHolders } from "../control/nodes.ts";
 import { computeBaseKey } from "../digests.ts";
 import { ask, copyMsMax, findImages, findOn, type HeldImage, type Nodes } from "./holders.ts";
 
+/** A record can be on the image of an old revision, which must remain free to be removed. */
+const onlyReads = { onlyReads: true } as const;
+
 export interface ImageNames {
   /** Looks up a name on the managers. */
   findImage(name: string, platform: string, signal: AbortSignal): Promise<NamedImage | null>;
@@ -49,11 +52,11 @@ export async function checkBases(
   signal: AbortSignal,
 ): Promise<{ readonly kept: HeldImage | null; readonly olderBases: readonly string[] }> {
   const keys = [key, ...bases.map((base) => base.key)];
-  const [latest = null, ...records] = await findImages(nodes, keys, signal);
+  const [latest = null, ...records] = await findImages(nodes, keys, signal, onlyReads);
   const lost = bases.filter(({ namedAt }, index) => namedAt < (records[index]?.keyTime ?? 0));
   const isKept = lost.length > 0 && getLastNaming(bases) <= (latest?.keyTime ?? 0);
   return {
-    kept: isKept ? latest : null,
+    kept: isKept ? ((await findImages(nodes, [key], signal))[0] ?? null) : null,
     olderBases: lost.flatMap(({ tag, namedAt }) => (namedAt > 0 ? tag : [])),
   };
 }
@@ -72,11 +75,17 @@ export async function recordLatest(
   const lastNaming = getLastNaming(bases);
   const keys = [key, ...bases.map((base) => base.key)];
   const updates = listHolders(nodes.view()).map(async (node) => {
-    const [latest, ...records] = await findOn(nodes, node, keys, signal);
-    const newer = bases.filter(({ namedAt }, index) => namedAt > (records[index]?.keyTime ?? 0));
-    const isCurrent = latest?.id === image.imageId && latest.keyTime === lastNaming;
-    if (!latest || (isCurrent && newer.length === 0)) return;
-    const times = newer.map((base) => [base.key, base.namedAt] as const);
+    const [latest, ...records] = await findOn(nodes, node, keys, signal, onlyReads);
+    const getTime = (index: number) => records[index]?.keyTime ?? 0;
+    const isCurrent =
+      latest?.id === image.imageId &&
+      latest.keyTime === lastNaming &&
+      bases.every(({ namedAt }, index) => namedAt <= getTime(index));
+    if (!latest || isCurrent) return;
+    // The records move to the latest image, which outlasts the others.
+    const times = bases
+      .map(({ key, namedAt }, index) => [key, Math.max(namedAt, getTime(index))] as const)
+      .filter(([, time]) => time > 0);
     const keyTimes = Object.fromEntries([[key, lastNaming], ...times]);
     const request = { ...image, type: "hold", keys: Object.keys(keyTimes), keyTimes } as const;
     try {

@@ -148,7 +148,8 @@ export type ClientMessage =
 export type NodeRequest =
   /** With an ID, the reply has only that build, with its output. */
   | { readonly type: "builds"; readonly stack: string; readonly id: string | null }
-  | { readonly type: "find"; readonly keys: readonly string[] }
+  /** The images that are found are reserved for a deployment, unless the request `onlyReads`. */
+  | { readonly type: "find"; readonly keys: readonly string[]; readonly onlyReads?: boolean }
   | { readonly type: "survey"; readonly references: readonly string[] }
   | ({ readonly type: "copy" } & CopyOrder)
   | {

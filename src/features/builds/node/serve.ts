@@ -37,8 +37,12 @@ async function handle(options: ServeOptions, channel: ManagerChannel): Promise<N
   const { images } = options;
   const request = await channel.receiveMessage();
   switch (request.type) {
-    case "find":
-      return { type: "found", images: request.keys.map((key) => findByKey(images, key)) };
+    case "find": {
+      const found = request.keys.map((key) => findByKey(images, key));
+      for (const image of request.onlyReads ? [] : found)
+        if (image !== null) images.collection.reserve(image.id);
+      return { type: "found", images: found };
+    }
     case "hold": {
       const { imageId, keys, keyTimes = {} } = request;
       await fetchImage(options, request, channel.signal);
@@ -61,12 +65,10 @@ async function handle(options: ServeOptions, channel: ManagerChannel): Promise<N
   }
 }
 
-/** Also reserves the image, because a deployment may follow. */
 function findByKey(images: ServeOptions["images"], key: string): IndexedImage | null {
   const tag = toSourceTag(key);
   const image = images.find(tag);
   if (image === null) return null;
-  images.collection.reserve(image.id);
   const keyTime = image.tagTimes?.[tag];
   return {
     id: image.id,
