@@ -137,6 +137,14 @@ describe.runIf(isLong)("faults of the mesh", { timeout: 180_000 }, () => {
     await expect
       .poll(async () => (await findPath(home, office))?.MTU, { timeout: 60_000 })
       .toBe(1200);
+    // Each node measures each of its paths at a time of its own.
+    for (const other of [...swarm.managers, home, mobile]) {
+      const isLowered = async () => {
+        const paths = await Promise.all([findPath(other, office), findPath(office, other)]);
+        return paths.every((path) => (path?.MTU ?? Number.POSITIVE_INFINITY) <= 1200) || null;
+      };
+      await until(`a lower MTU between ${office} and ${other}`, isLowered, 60_000);
+    }
     await checks.checkVirtualIpsAndExec();
     await checks.checkLogs();
     // A large assignment must pass too, although the session runs outside the mesh.
